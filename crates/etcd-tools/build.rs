@@ -35,7 +35,7 @@ fn main() -> std::io::Result<()> {
     std::fs::write(out.join("words.txt"), Vec::from_iter(words).join("\n"))
 }
 
-/// Adds the words between quotes in a file of Rust, or in all files below a folder. Tests and comments do not count.
+/// Adds the words between quotes in a file of Rust, or in all files below a directory. Tests and comments do not count.
 fn collect_words(path: &Path, words: &mut BTreeSet<String>) {
     if path.file_stem().is_some_and(|stem| stem == "tests") {
         return;

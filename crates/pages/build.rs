@@ -9,9 +9,9 @@ fn main() -> std::io::Result<()> {
     for page in ["playground", "console", "ranges"] {
         let mut table = String::new();
         let mut files = Vec::new();
-        for folder in [page, "common"] {
-            let below = if folder == "common" { "common/" } else { "" };
-            collect(&web.join(folder), below, &mut files)?;
+        for directory in [page, "common"] {
+            let below = if directory == "common" { "common/" } else { "" };
+            collect(&web.join(directory), below, &mut files)?;
         }
         if page == "ranges" {
             // Both consoles have the same frame, plots and buttons of the demo.
@@ -30,9 +30,9 @@ fn main() -> std::io::Result<()> {
     Ok(())
 }
 
-/// Finds the files that browsers need, in all folders below this one.
-fn collect(folder: &Path, below: &str, files: &mut Vec<(String, PathBuf)>) -> std::io::Result<()> {
-    for entry in std::fs::read_dir(folder)? {
+/// Finds the files that browsers need, in all directories below this one.
+fn collect(directory: &Path, below: &str, files: &mut Vec<(String, PathBuf)>) -> std::io::Result<()> {
+    for entry in std::fs::read_dir(directory)? {
         let path = entry?.path();
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         if path.is_dir() {

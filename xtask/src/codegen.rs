@@ -27,7 +27,7 @@ const TIKV_PACKAGES: [&str; 8] = ["cdcpb", "deadlock", "errorpb", "keyspacepb", 
 /// File name → formatted text.
 type Files = BTreeMap<String, String>;
 
-/// Makes the files of a crate from its descriptors. The first path is the crate, the second an empty folder.
+/// Makes the files of a crate from its descriptors. The first path is the crate, the second an empty directory.
 type Generator = fn(&FileDescriptorSet, &Path, &Path) -> Result<Files, String>;
 
 /// The crates with generated files.
@@ -47,10 +47,10 @@ pub fn run(workspace: &Path, only_check: bool) -> Result<(), String> {
 }
 
 fn write(api: &Path, files: &Files) -> Result<(), String> {
-    let folder = api.join("src/generated");
-    fs::create_dir_all(&folder).map_err(|error| cannot("create", &folder, &error))?;
+    let directory = api.join("src/generated");
+    fs::create_dir_all(&directory).map_err(|error| cannot("create", &directory, &error))?;
     for (name, text) in files {
-        let path = folder.join(name);
+        let path = directory.join(name);
         fs::write(&path, text).map_err(|error| cannot("write", &path, &error))?;
     }
     Ok(())
@@ -58,15 +58,16 @@ fn write(api: &Path, files: &Files) -> Result<(), String> {
 
 /// Fails when the files on disk are not those that `write` would leave.
 fn check(api: &Path, expected: &Files) -> Result<(), String> {
-    let folder = api.join("src/generated");
+    let directory = api.join("src/generated");
     let mut stale: Vec<String> = Vec::new();
     for (name, text) in expected {
-        if fs::read_to_string(folder.join(name)).ok().as_ref() != Some(text) {
+        if fs::read_to_string(directory.join(name)).ok().as_ref() != Some(text) {
             stale.push(format!("{name} differs"));
         }
     }
-    for entry in fs::read_dir(&folder).map_err(|error| cannot("list", &folder, &error))? {
-        let name = entry.map_err(|error| cannot("list", &folder, &error))?.file_name().to_string_lossy().into_owned();
+    for entry in fs::read_dir(&directory).map_err(|error| cannot("list", &directory, &error))? {
+        let name =
+            entry.map_err(|error| cannot("list", &directory, &error))?.file_name().to_string_lossy().into_owned();
         if !expected.contains_key(&name) {
             stale.push(format!("{name} is not generated any more"));
         }
@@ -76,7 +77,7 @@ fn check(api: &Path, expected: &Files) -> Result<(), String> {
     }
     Err(format!(
         "{} is not what the .proto files say ({}); run\n  cargo xtask codegen",
-        folder.display(),
+        directory.display(),
         stale.join(", ")
     ))
 }
@@ -87,7 +88,7 @@ fn generate(api: &Path, generator: Generator) -> Result<Files, String> {
     let scratch = std::env::temp_dir().join(format!("kontiki-codegen-{}", std::process::id()));
     fs::create_dir_all(&scratch).map_err(|error| cannot("create", &scratch, &error))?;
     let outcome = generator(&descriptors, api, &scratch);
-    // A folder left behind in the temporary directory harms nobody; the outcome above is what counts.
+    // A directory left behind in the temporary directory harms nobody; the outcome above is what counts.
     drop(fs::remove_dir_all(&scratch));
     outcome
 }
@@ -136,9 +137,9 @@ fn compile(root: &Path) -> Result<FileDescriptorSet, String> {
     protox::compile(&files, [root]).map_err(|error| format!("cannot compile the .proto files: {error:?}"))
 }
 
-fn collect(folder: &Path, files: &mut Vec<PathBuf>) -> Result<(), String> {
-    for entry in fs::read_dir(folder).map_err(|error| cannot("list", folder, &error))? {
-        let path = entry.map_err(|error| cannot("list", folder, &error))?.path();
+fn collect(directory: &Path, files: &mut Vec<PathBuf>) -> Result<(), String> {
+    for entry in fs::read_dir(directory).map_err(|error| cannot("list", directory, &error))? {
+        let path = entry.map_err(|error| cannot("list", directory, &error))?.path();
         if path.is_dir() {
             collect(&path, files)?;
         } else if path.extension() == Some(OsStr::new("proto")) {
@@ -158,7 +159,7 @@ const SECRETIVE: [&str; 5] = [
 ];
 
 /// Messages, servers and clients. The clients are generic over the channel: who dials is the caller's affair.
-fn services(descriptors: &FileDescriptorSet, folder: &Path) -> Result<(), String> {
+fn services(descriptors: &FileDescriptorSet, directory: &Path) -> Result<(), String> {
     tonic_prost_build::configure()
         .build_client(true)
         .build_server(true)
@@ -166,18 +167,18 @@ fn services(descriptors: &FileDescriptorSet, folder: &Path) -> Result<(), String
         .emit_rerun_if_changed(false)
         .bytes(".")
         .skip_debug(SECRETIVE)
-        .out_dir(folder)
+        .out_dir(directory)
         .compile_fds(descriptors.clone())
         .map_err(|error| format!("cannot write the services: {error}"))
 }
 
 /// The JSON of etcd's gateway: names as in the .proto files, unknown fields ignored.
-fn mapping(descriptors: &FileDescriptorSet, folder: &Path) -> Result<(), String> {
+fn mapping(descriptors: &FileDescriptorSet, directory: &Path) -> Result<(), String> {
     let prefixes: Vec<String> = PACKAGES.iter().map(|(package, _)| format!(".{package}")).collect();
     pbjson_build::Builder::new()
         .register_descriptors(&descriptors.encode_to_vec())
         .and_then(|builder| {
-            builder.out_dir(folder).preserve_proto_field_names().ignore_unknown_fields().build(&prefixes)
+            builder.out_dir(directory).preserve_proto_field_names().ignore_unknown_fields().build(&prefixes)
         })
         .map_err(|error| format!("cannot write the JSON mapping: {error}"))
 }

@@ -294,10 +294,10 @@ fn cited(text: &str) -> Vec<(usize, &str)> {
     found
 }
 
-/// Sources and scripts below a folder, in order.
-fn list(folder: &Path, files: &mut Vec<PathBuf>) -> Result<(), String> {
-    let cannot = |error| format!("cannot list {}: {error}", folder.display());
-    let entries = fs::read_dir(folder).map_err(cannot)?;
+/// Sources and scripts below a directory, in order.
+fn list(directory: &Path, files: &mut Vec<PathBuf>) -> Result<(), String> {
+    let cannot = |error| format!("cannot list {}: {error}", directory.display());
+    let entries = fs::read_dir(directory).map_err(cannot)?;
     let mut paths =
         entries.map(|entry| entry.map(|entry| entry.path())).collect::<Result<Vec<_>, _>>().map_err(cannot)?;
     paths.sort();

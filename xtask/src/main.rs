@@ -109,7 +109,7 @@ fn generate_pages(task: &str, check: bool) -> Result<(), String> {
     if status.success() { Ok(()) } else { Err(format!("the {task} tests failed: see their output above")) }
 }
 
-/// The root of the repository: the folder above this package.
+/// The root of the repository: the directory above this package.
 fn workspace() -> PathBuf {
     let package = Path::new(env!("CARGO_MANIFEST_DIR"));
     package.parent().expect("xtask lies in a folder of the workspace").to_path_buf()

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 const TARGET: &str = "wasm32-unknown-unknown";
-const FOLDER: &str = "crates/pages/web/playground";
+const DIRECTORY: &str = "crates/pages/web/playground";
 /// The version of the compiler that built the modules. Another one gives other bytes.
 const COMPILER: &str = "crates/playground/compiler.txt";
 
@@ -20,7 +20,7 @@ pub fn run(workspace: &Path, check: bool) -> Result<(), String> {
     let mut stale = Vec::new();
     for (name, profile, features) in MODULES {
         let built = build(workspace, profile, features)?;
-        let path = workspace.join(FOLDER).join(name);
+        let path = workspace.join(DIRECTORY).join(name);
         let bytes = std::fs::read(&built).map_err(|error| format!("{}: {error}", built.display()))?;
         if check {
             if std::fs::read(&path).ok().as_ref() != Some(&bytes) {
@@ -44,19 +44,19 @@ pub fn run(workspace: &Path, check: bool) -> Result<(), String> {
         println!("{stale}: built by {}, so the bytes cannot be compared with those of {own}", theirs.trim());
         return Ok(());
     }
-    Err(format!("{stale} in {FOLDER} is not what this source gives; run\n  cargo xtask modules"))
+    Err(format!("{stale} in {DIRECTORY} is not what this source gives; run\n  cargo xtask modules"))
 }
 
 /// Writes the lines of the core that the page shows, or compares them.
 pub fn excerpts(workspace: &Path, check: bool) -> Result<(), String> {
-    let (path, text) = (workspace.join(FOLDER).join("source.json"), crate::excerpts::json(workspace)?);
+    let (path, text) = (workspace.join(DIRECTORY).join("source.json"), crate::excerpts::json(workspace)?);
     if !check {
         return std::fs::write(&path, text).map_err(|error| format!("{}: {error}", path.display()));
     }
     if std::fs::read_to_string(&path).is_ok_and(|known| known == text) {
         return Ok(());
     }
-    Err(format!("source.json in {FOLDER} is not what this source gives; run\n  cargo xtask excerpts"))
+    Err(format!("source.json in {DIRECTORY} is not what this source gives; run\n  cargo xtask excerpts"))
 }
 
 fn version() -> Result<String, String> {
@@ -76,7 +76,7 @@ fn build(workspace: &Path, profile: &str, features: &[&str]) -> Result<PathBuf, 
     if !status.success() {
         return Err(format!("the module cannot be built; its target comes with\n  rustup target add {TARGET}"));
     }
-    // On a new machine, this build has only just made the folder with the sources of other crates.
+    // On a new machine, this build has only just made the directory with the sources of other crates.
     if remapped(workspace) != flags {
         return build(workspace, profile, features);
     }
@@ -87,7 +87,7 @@ fn build(workspace: &Path, profile: &str, features: &[&str]) -> Result<PathBuf, 
 fn remapped(workspace: &Path) -> Vec<String> {
     let home = std::env::var_os("CARGO_HOME").map(PathBuf::from);
     let home = home.or_else(|| Some(PathBuf::from(std::env::var_os("HOME")?).join(".cargo")));
-    let sources = home.map(|home| home.join("registry/src")).and_then(|folder| std::fs::read_dir(folder).ok());
+    let sources = home.map(|home| home.join("registry/src")).and_then(|directory| std::fs::read_dir(directory).ok());
     let registries = sources.into_iter().flatten().flatten().map(|entry| (entry.path(), "/crates"));
     let all = registries.chain([(workspace.to_path_buf(), "/kontiki")]);
     all.map(|(from, to)| format!("--remap-path-prefix={}={to}", from.display())).collect()

@@ -49,8 +49,8 @@ const CRATES: [&str; 7] = ["raft", "log", "engine", "kv", "checksummed-file", "s
 #[derive(Clone, Debug)]
 pub struct Mutant {
     pub number: u32,
-    /// The folder below `crates`.
-    pub folder: String,
+    /// The directory below `crates`.
+    pub directory: String,
     pub package: String,
     /// Relative to the workspace.
     pub file: PathBuf,
@@ -122,7 +122,7 @@ impl Options {
         Ok(options)
     }
 
-    /// The folders of the crates whose tests are built.
+    /// The directories of the crates whose tests are built.
     fn tested(&self) -> Vec<&str> {
         if !self.all_tests {
             return self.crates.iter().map(String::as_str).collect();
@@ -136,8 +136,8 @@ impl Options {
 pub fn run(workspace: &Path, words: &[&str]) -> Result<(), String> {
     let options = Options::parse(words)?;
     let (mut mutants, mut taken) = (Vec::new(), BTreeSet::from([0]));
-    for folder in &options.crates {
-        find(workspace, folder, &mut taken, &mut mutants)?;
+    for directory in &options.crates {
+        find(workspace, directory, &mut taken, &mut mutants)?;
     }
     let harmless = Harmless::read()?;
     let found = mutants.len();
@@ -170,7 +170,7 @@ pub fn run(workspace: &Path, words: &[&str]) -> Result<(), String> {
     let unnoticed: Vec<&Mutant> = unnoticed.map(|(mutant, _)| *mutant).collect();
     let lines: String = unnoticed.iter().map(|mutant| format!("{}\n", mutant.identity())).collect();
     std::fs::write(&last, lines).map_err(|error| format!("{}: {error}", last.display()))?;
-    println!("{}", summary::summary(verdicts.iter().map(|(mutant, verdict)| (mutant.folder.as_str(), verdict))));
+    println!("{}", summary::summary(verdicts.iter().map(|(mutant, verdict)| (mutant.directory.as_str(), verdict))));
     match unnoticed.len() {
         0 => Ok(()),
         left => Err(format!("nothing notices {left} changes; add tests, or reasons to xtask/src/mutants/harmless.txt")),
@@ -216,17 +216,17 @@ fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
 }
 
 /// Adds all changes of a crate.
-fn find(workspace: &Path, folder: &str, taken: &mut BTreeSet<u32>, mutants: &mut Vec<Mutant>) -> Result<(), String> {
-    let mut folders = vec![Path::new("crates").join(folder).join("src")];
+fn find(workspace: &Path, directory: &str, taken: &mut BTreeSet<u32>, mutants: &mut Vec<Mutant>) -> Result<(), String> {
+    let mut directories = vec![Path::new("crates").join(directory).join("src")];
     let mut files = Vec::new();
-    while let Some(folder) = folders.pop() {
-        let entries =
-            std::fs::read_dir(workspace.join(&folder)).map_err(|error| format!("{}: {error}", folder.display()))?;
+    while let Some(directory) = directories.pop() {
+        let entries = std::fs::read_dir(workspace.join(&directory))
+            .map_err(|error| format!("{}: {error}", directory.display()))?;
         for entry in entries.flatten() {
-            let (name, path) = (entry.file_name().to_string_lossy().into_owned(), folder.join(entry.file_name()));
+            let (name, path) = (entry.file_name().to_string_lossy().into_owned(), directory.join(entry.file_name()));
             match name.as_str() {
                 "tests" | "tests.rs" | "planted.rs" | "bug.rs" => {}
-                _ if entry.path().is_dir() => folders.push(path),
+                _ if entry.path().is_dir() => directories.push(path),
                 name if name.ends_with(".rs") => files.push(path),
                 _ => {}
             }
@@ -243,8 +243,8 @@ fn find(workspace: &Path, folder: &str, taken: &mut BTreeSet<u32>, mutants: &mut
             if *count > 1 {
                 change.text += &format!(" ({count})");
             }
-            let package = format!("kontiki-{folder}");
-            let mut mutant = Mutant { number: 0, folder: folder.to_owned(), package, file: file.clone(), change };
+            let package = format!("kontiki-{directory}");
+            let mut mutant = Mutant { number: 0, directory: directory.to_owned(), package, file: file.clone(), change };
             mutant.number = free_number(&mutant.identity(), taken);
             mutants.push(mutant);
         }

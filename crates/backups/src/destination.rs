@@ -77,8 +77,8 @@ fn open_plain(
     }
 }
 
-/// Why an address was probably not meant as a folder. Backups in a folder of that name would be found by nobody, and be
-/// lost with the machine.
+/// Why an address was probably not meant as a directory. Backups in a directory of that name would be found by nobody,
+/// and be lost with the machine.
 pub fn doubt(address: &str) -> Option<String> {
     const SWITCHES: [&str; 15] = [
         "true", "false", "yes", "no", "on", "off", "0", "1", "none", "null", "nil", "<nil>", "disabled", "enabled", "-",

@@ -62,12 +62,12 @@ impl Schedule {
                 .map(|doubt| format!("--backup-to refers to an existing directory, but {doubt}")),
         );
         let data_dir = Some(text("data-dir")).filter(|dir| !dir.is_empty());
-        if destination.local("").zip(data_dir).is_some_and(|(folder, data_dir)| folder.starts_with(data_dir)) {
+        if destination.local("").zip(data_dir).is_some_and(|(directory, data_dir)| directory.starts_with(data_dir)) {
             warnings.push(
                 "--backup-to is inside --data-dir, so losing the data directory also loses the backups".to_owned(),
             );
         }
-        if destination.local("").is_some_and(|folder| std::path::Path::new(&text(KEY_FILE)).starts_with(folder)) {
+        if destination.local("").is_some_and(|directory| std::path::Path::new(&text(KEY_FILE)).starts_with(directory)) {
             warnings.push(format!(
                 "--{KEY_FILE} is inside --backup-to, so anyone with access to the backups can decrypt them"
             ));

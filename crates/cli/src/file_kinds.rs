@@ -16,8 +16,8 @@ pub const STORE_COMMANDS: &str = "Start the store with `kontiki store`. You can 
 /// The first bytes of a backup of the sharded store.
 pub const RANGES_MAGIC: &[u8; 16] = b"kontiki-ranges\n\0";
 
-/// The beginning of the folder that a sharded cluster has in a place for backups.
-pub const RANGES_FOLDER: &str = "ranges-";
+/// The beginning of the directory that a sharded cluster has at a backup destination.
+pub const RANGES_DIRECTORY: &str = "ranges-";
 
 /// The first bytes of a file, which contain the header of either kind.
 pub fn start(path: &Path) -> Option<Vec<u8>> {

@@ -183,7 +183,7 @@ fn not_asked(answer: &Answer) -> Option<Finding> {
              ETCDCTL_ENDPOINTS)",
         ),
         Cause::Alone => Finding::problem("no-quorum", what, OTHERS_MISSING),
-        Cause::OtherHistory => two_histories(&answer.endpoint, &trouble.text),
+        Cause::OtherHistory => split_brain(&answer.endpoint, &trouble.text),
         Cause::ShardedStore => Finding::unknown(
             Subject::Status,
             format!("{} is a store of a sharded cluster, but this command is for the etcd store", answer.endpoint),
@@ -196,7 +196,7 @@ fn not_asked(answer: &Answer) -> Option<Finding> {
 }
 
 /// A member reports that another one belongs to another history. Its text says how to go on.
-fn two_histories(member: &str, text: &str) -> Finding {
+fn split_brain(member: &str, text: &str) -> Finding {
     let text = text.trim_start_matches(HISTORY_CONFLICT).trim_start_matches(": ");
     Finding::problem("two-histories", format!("{member} reports: {text}"), KEEP_BOTH)
 }
@@ -388,7 +388,7 @@ fn unreachable(
         let urls = member.client_urls.join(",");
         findings.push(match why {
             Some(trouble) if trouble.cause == Cause::OtherHistory => {
-                two_histories(&place, &trouble.text).about(member.id)
+                split_brain(&place, &trouble.text).about(member.id)
             }
             Some(trouble) if trouble.is_on_this_side() => Finding::unknown(
                 Subject::Status,
@@ -402,9 +402,9 @@ fn unreachable(
                     why.map_or("a different member responds at that address", |trouble| &trouble.text)
                 ),
                 if why.is_some_and(|trouble| trouble.cause == Cause::Alone) {
- "check that the member can reach the other members' peer URLs, and check the peer certificates. The member's log \
-  gives the reason"
- } else if can_change {
+                    "check that the member can reach the other members' peer URLs, and check the peer certificates. \
+                     The member's log gives the reason"
+                } else if can_change {
                     "start the member with its existing data directory. If the data directory is lost, replace the \
                      member with `kontiki ctl member replace`"
                 } else {
@@ -519,7 +519,7 @@ fn own_words(rows: &[Row], answered: &BTreeMap<u64, &StatusResponse>, findings: 
             let finding = match MemberError::read(error) {
                 // There are separate and more detailed findings for these.
                 MemberError::NoLeader | MemberError::Alarm => continue,
-                MemberError::HistoryConflict(text) => two_histories(&row.name, text),
+                MemberError::HistoryConflict(text) => split_brain(&row.name, text),
                 MemberError::PeerTls(text) => {
                     Finding::problem("member-error", format!("{} reports: {text}", row.name), PEER_CERTIFICATES)
                 }

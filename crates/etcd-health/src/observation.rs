@@ -1,4 +1,4 @@
-//! Puts the reports of the members into the terms of the [verdict](kontiki_health).
+//! Puts the reports of the members into the terms of the [health status](kontiki_health).
 
 use kontiki_api::rpc::{Member, StatusResponse};
 use kontiki_health::runbooks::etcd::QUORUM_LOST;

@@ -20,7 +20,7 @@ pub struct Report {
     pub rows: Vec<Row>,
     /// The most serious ones are first.
     pub findings: Vec<Finding>,
-    pub verdict: kontiki_health::Verdict,
+    pub verdict: kontiki_health::ClusterHealth,
 }
 
 /// One member.

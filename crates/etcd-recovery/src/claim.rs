@@ -1,10 +1,10 @@
-//! Who writes to a folder. A cluster whose directories were copied has the same history as its original, and at first
-//! the same state, so both would continue the same files. Each writer therefore leaves a claim, and writes only while
-//! its claim is the newest.
+//! Who writes to a directory. A cluster whose directories were copied has the same lineage as its original, and at
+//! first the same state, so both would continue the same files. Each writer therefore leaves a claim, and writes only
+//! while its claim is the newest.
 //!
 //! A new leader's claim replaces that of the former leader, who no longer cares. If a member that is still responsible
-//! finds its claim replaced, a copy has done that. The member then claims the folder again and insists, and the copy
-//! moves to another folder. No claim is ever overwritten, because some buckets forbid that.
+//! finds its claim replaced, a copy has done that. The member then claims the directory again and insists, and the copy
+//! moves to another directory. No claim is ever overwritten, because some buckets forbid that.
 
 use std::fmt;
 
@@ -17,7 +17,7 @@ pub struct Claim {
     /// Only claims with the same scope compete: zero for the leader, or the ID of a member that always makes backups.
     scope: u64,
     number: u32,
-    chance: u32,
+    random: u32,
     insists: bool,
 }
 
@@ -28,16 +28,16 @@ pub enum Standing {
     Held,
     /// Somebody else has taken over, or the claim was removed.
     Replaced,
-    /// The writer before has taken the folder back.
+    /// The writer before has taken the directory back.
     Refused,
 }
 
 impl Claim {
     /// Writes a claim that is newer than all others, and removes those.
-    pub fn make(repository: &Repository, scope: u64, insists: bool, chance: u32) -> Result<Claim, BackupError> {
+    pub fn make(repository: &Repository, scope: u64, insists: bool, random: u32) -> Result<Claim, BackupError> {
         let earlier = Claim::all(repository, scope)?;
         let number = earlier.iter().map(|claim| claim.number).max().unwrap_or(0).saturating_add(1);
-        let claim = Claim { scope, number, chance, insists };
+        let claim = Claim { scope, number, random, insists };
         repository.destination.write(&claim.path(repository), b"\n")?;
         for old in earlier {
             let _ = repository.destination.remove(&old.path(repository)); // if it stays, it does no harm
@@ -68,7 +68,7 @@ impl Claim {
         let claim = Claim {
             scope: u64::from_str_radix(parts.next()?, 16).ok()?,
             number: parts.next()?.parse().ok()?,
-            chance: u32::from_str_radix(parts.next()?, 16).ok()?,
+            random: u32::from_str_radix(parts.next()?, 16).ok()?,
             insists: parts.next().is_some(),
         };
         (claim.to_string() == text).then_some(claim)
@@ -78,6 +78,6 @@ impl Claim {
 impl fmt::Display for Claim {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let again = if self.insists { "-again" } else { "" };
-        write!(f, "{:x}-{:08}-{:08x}{again}", self.scope, self.number, self.chance)
+        write!(f, "{:x}-{:08}-{:08x}{again}", self.scope, self.number, self.random)
     }
 }

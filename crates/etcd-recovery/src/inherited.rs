@@ -1,5 +1,5 @@
-//! The files that a cluster wrote before it knew its history. They stay in the folder that is named after the cluster's
-//! ID alone, which other clusters may share, and the folder of the history has a list of them.
+//! The files that a cluster wrote before it knew its lineage. They stay in the directory that is named after the
+//! cluster's ID alone, which other clusters may share, and the directory of the lineage has a list of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,12 +11,12 @@ use crate::names::{BackupName, SegmentName, Timeline};
 pub const FILE: &str = "inherited.json";
 const FORMAT: u32 = 1;
 
-/// The files that lead to a history's state.
+/// The files that lead to a lineage's state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Inherited {
     /// The backups.
     pub backups: BTreeSet<BackupName>,
-    /// The timelines of the segments, each with its last revision in that folder.
+    /// The timelines of the segments, each with its last revision in that directory.
     pub changes: BTreeMap<Timeline, i64>,
     /// The timelines that a member of this cluster began. Only their files may be removed; the others merely fit.
     pub proven: BTreeSet<Timeline>,

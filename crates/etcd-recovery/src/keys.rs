@@ -1,5 +1,5 @@
-//! Notices when those who write backups have different keys. The newest backups of a history show which keys it has. Those of `backup now`
-//! count only where there are no others, so that a command cannot stop the schedule.
+//! Notices when those who write backups have different keys. The newest backups of a lineage show which keys it has.
+//! Those of `backup now` count only where there are no others, so that a command cannot stop the schedule.
 
 use crate::error::BackupError;
 use crate::repository::{Backup, RECEIPT, Repository};
@@ -21,17 +21,17 @@ pub fn check_command(repository: &Repository) -> Result<(), BackupError> {
     check(repository, if scheduled.is_empty() { &backups } else { &scheduled }).map(drop)
 }
 
-/// The same for a member. All folders of its history count, because without the key it may not recognize its own.
-pub(crate) fn check_writer(shared: &BackupState, history: u64) -> Result<(), BackupError> {
-    let place = &shared.schedule.destination;
+/// The same for a member. All directories of its lineage count, because without the key it may not recognize its own.
+pub(crate) fn check_writer(shared: &BackupState, lineage: u64) -> Result<(), BackupError> {
+    let destination = &shared.schedule.destination;
     let mut found = Vec::new();
-    for name in Repository::branches(place, shared.store.status().cluster_id, history)? {
-        let repository = Repository::open(place, name)?;
+    for name in Repository::branches(destination, shared.store.status().cluster_id, lineage)? {
+        let repository = Repository::open(destination, name)?;
         let backups = scheduled(&repository.backups()?.good);
         found.extend(backups.iter().map(|backup| (backup.name.time, repository.backup_path(&backup.name, RECEIPT))));
     }
     found.sort_unstable();
-    place.check_key(&mut found.into_iter().rev().map(|(_, path)| path))?;
+    destination.check_key(&mut found.into_iter().rev().map(|(_, path)| path))?;
     Ok(())
 }
 

@@ -1,9 +1,9 @@
 //! Backups of the etcd store, and the change log between them. `docs/etcd/backups.md` describes them for operators, and
 //! `docs/internals/formats/backups.md` the files. The commands are in the crate `etcd-tools`.
 //!
-//! - The [`repository`] of a history is its part of a backup destination. The [`names`] of the files tell all that is needed to
-//!   decide what to do next.
-//! - [`save`] writes and verifies a backup, and [`retention`] removes old ones. For a restore, [`histories`] lists the
+//! - The [`repository`] of a lineage is its part of a backup destination. The [`names`] of the files tell all that is
+//!   needed to decide what to do next.
+//! - [`save`] writes and verifies a backup, and [`retention`] removes old ones. For a restore, [`lineages`] lists the
 //!   files, [`plan`] chooses among them, and
 //!   [`replay`] reads the changes from them.
 //! - In a member, [`tail`] and [`notes`] keep the newest changes in memory, [`recorder`] writes them as [`segment`]s, and
@@ -19,10 +19,10 @@
 mod bug;
 mod claim;
 mod error;
-pub mod histories;
 mod inherited;
 pub mod keys;
 mod lineage;
+pub mod lineages;
 pub mod names;
 pub mod notes;
 pub mod plan;

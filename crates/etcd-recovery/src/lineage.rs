@@ -1,8 +1,8 @@
 //! Finds the files that describe a member's own past.
 //!
-//! The ID of a history tells all clusters apart, except for those whose directories were copied, or put back from an
+//! The ID of a lineage tells all clusters apart, except for those whose directories were copied, or put back from an
 //! older time. Their revisions repeat with other content, which shows when the last saved revision is compared with the
-//! member's own. Each of them gets a folder, a branch of the history.
+//! member's own. Each of them gets a directory, a branch of the lineage.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -103,14 +103,14 @@ impl Past {
     }
 }
 
-/// The branch of a history that has the member's past, or else a new one. `taken` is one that belongs to a copy.
-pub fn branch(shared: &BackupState, history: u64, taken: Option<RepositoryName>) -> Result<Repository, BackupError> {
-    let place = &shared.schedule.destination;
+/// The branch of a lineage that has the member's past, or else a new one. `taken` is one that belongs to a copy.
+pub fn branch(shared: &BackupState, lineage: u64, taken: Option<RepositoryName>) -> Result<Repository, BackupError> {
+    let destination = &shared.schedule.destination;
     let cluster = shared.store.status().cluster_id;
     let mut found = Vec::new();
-    let names = Repository::branches(place, cluster, history)?;
+    let names = Repository::branches(destination, cluster, lineage)?;
     for name in &names {
-        let repository = Repository::open(place, *name)?;
+        let repository = Repository::open(destination, *name)?;
         found.push((Past::of(shared, &repository)?, repository));
     }
     // Without a proof, only a branch will do that began after all others had ended. No living copy has such a one.
@@ -127,13 +127,15 @@ pub fn branch(shared: &BackupState, history: u64, taken: Option<RepositoryName>)
     };
     match found.iter().filter(fits).max_by_key(|(past, repository)| (past.fit, past.last, repository.name)) {
         Some((_, repository)) => Ok(repository.clone()),
-        None => Ok(Repository::new(place, RepositoryName { cluster, branch: Some(Branch::after(history, &names)) })),
+        None => {
+            Ok(Repository::new(destination, RepositoryName { cluster, branch: Some(Branch::after(lineage, &names)) }))
+        }
     }
 }
 
-/// The folder for clusters without a history, and which of its files lead to the member's state. The past is that of
+/// The directory for clusters without a lineage, and which of its files lead to the member's state. The past is that of
 /// these files.
-pub fn before_history(shared: &BackupState) -> Result<(Repository, Option<Past>), BackupError> {
+pub fn before_lineage(shared: &BackupState) -> Result<(Repository, Option<Past>), BackupError> {
     let name = RepositoryName { cluster: shared.store.status().cluster_id, branch: None };
     let mut repository = Repository::new(&shared.schedule.destination, name);
     let backups = repository.backups()?;
@@ -171,17 +173,17 @@ pub fn before_history(shared: &BackupState) -> Result<(Repository, Option<Past>)
     Ok((repository, Some(past)))
 }
 
-/// Gives a history's folder the files that members of an earlier version wrote. There can be more each time, because
+/// Gives a lineage's directory the files that members of an earlier version wrote. There can be more each time, because
 /// such a member may have led again meanwhile.
 pub fn inherit(shared: &BackupState, repository: &mut Repository) -> Result<(), BackupError> {
     // The first branch has them, and its retention alone decides about them.
     if repository.name.branch.is_none_or(|branch| branch.number != 1) {
         return Ok(());
     }
-    let (former, fit) = match before_history(shared) {
+    let (former, fit) = match before_lineage(shared) {
         Ok((former, Some(past))) => (former, past.fit),
         Ok((_, None)) => return Ok(()),
-        // A folder of another user stays unreadable, and must not keep this cluster from making backups.
+        // A directory of another user stays unreadable, and must not keep this cluster from making backups.
         Err(error) if repository.destination.local("").is_some() && repository.former().backups().is_err() => {
             tracing::warn!(
                 %error,

@@ -1,44 +1,44 @@
-//! The names of folders, backups and segments. A name is accepted only if it is exactly what this program would write,
-//! so other files are never taken for ours.
+//! The names of directories, backups and segments. A name is accepted only if it is exactly what this program would
+//! write, so other files are never taken for ours.
 
 use std::fmt;
 
 use kontiki_backups::time;
 
-/// The name of a folder in a place.
+/// The name of a directory at a destination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RepositoryName {
     /// The cluster's ID. Clusters that began with the same flags have the same one.
     pub cluster: u64,
-    /// None for the folder of all clusters with this ID that do not know their history.
+    /// None for the directory of all clusters with this ID that do not know their lineage.
     pub branch: Option<Branch>,
 }
 
-/// A history, and one of the clusters that have it. There are several if directories were copied or put back.
+/// A lineage, and one of the clusters that have it. There are several if directories were copied or put back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Branch {
-    /// The ID of the history.
-    pub history: u64,
+    /// The ID of the lineage.
+    pub lineage: u64,
     /// Counted from 1.
     pub number: u32,
 }
 
 impl Branch {
-    /// A new branch of a history that has these folders.
-    pub fn after(history: u64, folders: &[RepositoryName]) -> Branch {
-        let last = folders.iter().filter_map(|name| Some(name.branch?.number)).max().unwrap_or(0);
-        Branch { history, number: last.saturating_add(1) }
+    /// A new branch of a lineage that has these directories.
+    pub fn after(lineage: u64, directories: &[RepositoryName]) -> Branch {
+        let last = directories.iter().filter_map(|name| Some(name.branch?.number)).max().unwrap_or(0);
+        Branch { lineage, number: last.saturating_add(1) }
     }
 }
 
 impl RepositoryName {
-    /// Reads the name of a folder.
+    /// Reads the name of a directory.
     pub fn read(text: &str) -> Option<RepositoryName> {
         let mut parts = text.split('-');
         let cluster = u64::from_str_radix(parts.next()?, 16).ok()?;
-        let history = parts.next().map(|text| u64::from_str_radix(text, 16)).transpose().ok()?;
+        let lineage = parts.next().map(|text| u64::from_str_radix(text, 16)).transpose().ok()?;
         let number = parts.next().map_or(Ok(1), str::parse).ok()?;
-        let name = RepositoryName { cluster, branch: history.map(|history| Branch { history, number }) };
+        let name = RepositoryName { cluster, branch: lineage.map(|lineage| Branch { lineage, number }) };
         (name.to_string() == text).then_some(name)
     }
 }
@@ -47,8 +47,8 @@ impl fmt::Display for RepositoryName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.branch {
             None => write!(f, "{:x}", self.cluster),
-            Some(Branch { history, number: ..=1 }) => write!(f, "{:x}-{history:016x}", self.cluster),
-            Some(Branch { history, number }) => write!(f, "{:x}-{history:016x}-{number}", self.cluster),
+            Some(Branch { lineage, number: ..=1 }) => write!(f, "{:x}-{lineage:016x}", self.cluster),
+            Some(Branch { lineage, number }) => write!(f, "{:x}-{lineage:016x}-{number}", self.cluster),
         }
     }
 }
@@ -60,23 +60,23 @@ pub struct Timeline {
     /// The incarnation of the member that began it.
     pub founder: u64,
     /// A random number.
-    pub chance: u32,
+    pub random: u32,
 }
 
 impl Timeline {
     /// Reads its digits.
     pub fn read(text: &str) -> Option<Timeline> {
-        let (founder, chance) = text.split_at_checked(16)?;
+        let (founder, random) = text.split_at_checked(16)?;
         Some(Timeline {
             founder: u64::from_str_radix(founder, 16).ok()?,
-            chance: u32::from_str_radix(chance, 16).ok()?,
+            random: u32::from_str_radix(random, 16).ok()?,
         })
     }
 }
 
 impl fmt::Display for Timeline {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:016x}{:08x}", self.founder, self.chance)
+        write!(f, "{:016x}{:08x}", self.founder, self.random)
     }
 }
 
@@ -131,7 +131,7 @@ pub struct SegmentName {
     pub last: i64,
     /// The latest time of a revision in it.
     pub until: u64,
-    /// True if the file is in the folder from which its history has inherited it. This is no part of its name.
+    /// True if the file is in the directory from which its lineage has inherited it. This is no part of its name.
     pub is_inherited: bool,
 }
 

@@ -215,7 +215,7 @@ fn newest<'b>(bases: impl Iterator<Item = &'b Backup>, backups: &[Backup], segme
     Some(Chain::reaching_furthest(*base, backups, segments))
 }
 
-/// Divides the backups of a folder without a history into those that can follow each other in one cluster's life.
+/// Divides the backups of a directory without a lineage into those that can follow each other in one cluster's life.
 pub fn lines(backups: &[Backup], segments: &[SegmentName]) -> Vec<Vec<Backup>> {
     let mut ends: BTreeMap<Timeline, (i64, u64)> = BTreeMap::new();
     let scheduled = backups.iter().filter_map(|it| Some((it.name.timeline?, it.name.revision, it.name.time)));
@@ -255,8 +255,8 @@ mod tests {
     }
 
     /// Revision N is made at second N.
-    fn backup(number: u32, revision: i64, chance: Option<u32>) -> Backup {
-        let timeline = chance.map(|chance| Timeline { founder: 1, chance });
+    fn backup(number: u32, revision: i64, random: Option<u32>) -> Backup {
+        let timeline = random.map(|random| Timeline { founder: 1, random });
         Backup {
             name: BackupName { number, time: revision as u64 * 1000, revision, member: 1, timeline },
             bytes: 1,
@@ -265,8 +265,8 @@ mod tests {
     }
 
     fn segments(ranges: &[(u32, i64, i64)]) -> Vec<SegmentName> {
-        let segment = |&(chance, first, last): &(u32, i64, i64)| SegmentName {
-            timeline: Timeline { founder: 1, chance },
+        let segment = |&(random, first, last): &(u32, i64, i64)| SegmentName {
+            timeline: Timeline { founder: 1, random },
             first,
             last,
             until: last as u64 * 1000,
@@ -290,8 +290,8 @@ mod tests {
     #[test]
     fn backups_are_divided_where_revisions_repeat() {
         let first = [backup(1, 10, Some(1)), backup(2, 12, None), backup(3, 20, Some(2))];
-        let later = |number, revision, chance| {
-            let backup = backup(number, revision, chance);
+        let later = |number, revision, random| {
+            let backup = backup(number, revision, random);
             Backup { name: BackupName { time: u64::from(number) * 100_000, ..backup.name }, ..backup }
         };
         let second = [later(4, 22, Some(3)), later(5, 23, None), later(6, 1, None)];

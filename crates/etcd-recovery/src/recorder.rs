@@ -1,4 +1,4 @@
-//! Chooses the folder and the timeline, and saves the changes.
+//! Chooses the directory and the timeline, and saves the changes.
 //!
 //! A member that takes over continues where the files end, if it can show that they describe its own past and still has
 //! the revisions after them. Otherwise it begins a new timeline, which makes a backup due.
@@ -23,8 +23,8 @@ use crate::tail::Next;
 
 /// The longest pause after a failure.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
-/// A member that does not know its history for this long is in a cluster with members of an earlier version.
-const HISTORY_TIMEOUT: Duration = Duration::from_secs(10);
+/// A member that does not know its lineage for this long is in a cluster with members of an earlier version.
+const LINEAGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time for a copy of the cluster to finish a write that it began before its claim was refused.
 const LAST_WRITE: Duration = Duration::from_secs(1);
 /// Above this many notes on one revision, those on leases are replaced by a statement of all leases.
@@ -49,8 +49,8 @@ struct Recorder<'s> {
     checked: Duration,
     /// The claim that no longer holds.
     lost: Option<(Duty, RepositoryName, Standing)>,
-    /// Since when the member has had a duty, but no history.
-    without_history: Option<Duration>,
+    /// Since when the member has had a duty, but no lineage.
+    without_lineage: Option<Duration>,
 }
 
 /// Works until the member stops, and then saves the last changes.
@@ -65,7 +65,7 @@ pub fn run(shared: &BackupState) {
         written: shared.host.now(),
         checked: shared.host.now(),
         lost: None,
-        without_history: None,
+        without_lineage: None,
     };
     let mut backoff = Backoff::default();
     while shared.pause(TICK) {
@@ -99,7 +99,7 @@ impl Recorder<'_> {
     fn step(&mut self, duty: Duty) -> Result<(), BackupError> {
         let Some(chosen) = self.shared.current() else { return self.take_over(duty) };
         let interval = self.shared.schedule.changes_interval;
-        // An idle member looks, too. Otherwise a copy could take its folder, and remove its backups.
+        // An idle member looks, too. Otherwise a copy could take its directory, and remove its backups.
         let look_every = interval.map_or(Duration::from_secs(60), |interval| interval.max(Duration::from_secs(1)));
         if (self.shared.doubts_claim.swap(false, Relaxed) || self.age_of(self.checked) >= look_every)
             && !self.holds(&chosen)?
@@ -125,7 +125,7 @@ impl Recorder<'_> {
         if goes_on() { self.save_notes(&chosen, true) } else { Ok(()) }
     }
 
-    /// True if this member may still write to its folder. Otherwise it takes over again.
+    /// True if this member may still write to its directory. Otherwise it takes over again.
     fn holds(&mut self, chosen: &Chosen) -> Result<bool, BackupError> {
         let standing = chosen.standing()?;
         self.checked = self.shared.host.now();
@@ -225,19 +225,19 @@ impl Recorder<'_> {
         if shared.duty() != Some(duty) {
             return Ok(());
         }
-        let Some(history) = shared.history() else { return self.take_over_without_history(duty) };
-        keys::check_writer(shared, history)?;
+        let Some(lineage) = shared.lineage() else { return self.take_over_without_lineage(duty) };
+        keys::check_writer(shared, lineage)?;
         let lost = self.lost.filter(|(of, ..)| *of == duty).map(|(_, name, standing)| (name, standing));
         let taken = lost.filter(|(_, standing)| *standing == Standing::Refused).map(|(name, _)| name);
-        let mut repository = lineage::branch(shared, history, taken)?;
+        let mut repository = lineage::branch(shared, lineage, taken)?;
         let insists = lost == Some((repository.name, Standing::Replaced));
         let scope = if shared.by_all { shared.store.status().member_id } else { 0 };
-        let claim = Claim::make(&repository, scope, insists, shared.chance())?;
+        let claim = Claim::make(&repository, scope, insists, shared.random())?;
         if insists {
             shared.host.sleep(LAST_WRITE)?;
         }
         lineage::inherit(shared, &mut repository)?;
-        // Only since the claim has the folder had no other writer.
+        // Only since the claim has the directory had no other writer.
         let past = Past::of(shared, &repository)?;
         if past.fit == Fit::Diverged {
             return Err(BackupError::OtherWriter(repository.show()));
@@ -257,12 +257,12 @@ impl Recorder<'_> {
     }
 
     /// Members of an earlier version may lead again, so the files stay where they look for them.
-    fn take_over_without_history(&mut self, duty: Duty) -> Result<(), BackupError> {
-        let since = *self.without_history.get_or_insert(self.shared.host.now());
-        if self.age_of(since) < HISTORY_TIMEOUT {
+    fn take_over_without_lineage(&mut self, duty: Duty) -> Result<(), BackupError> {
+        let since = *self.without_lineage.get_or_insert(self.shared.host.now());
+        if self.age_of(since) < LINEAGE_TIMEOUT {
             return Ok(());
         }
-        let (repository, past) = lineage::before_history(self.shared)?;
+        let (repository, past) = lineage::before_lineage(self.shared)?;
         self.go_on(duty, repository, None, past)
     }
 
@@ -303,7 +303,7 @@ impl Recorder<'_> {
     }
 
     fn begin(&mut self, duty: Duty, mut repository: Repository, claim: Option<Claim>) -> Result<(), BackupError> {
-        let timeline = Timeline { founder: self.shared.incarnations()?[0], chance: self.shared.chance() };
+        let timeline = Timeline { founder: self.shared.incarnations()?[0], random: self.shared.random() };
         Arc::make_mut(&mut repository.inherited).proven.insert(timeline);
         // The backup that follows has all of this.
         let reader = self.shared.store.reader();

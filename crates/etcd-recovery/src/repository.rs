@@ -1,4 +1,4 @@
-//! The files of one history at a destination.
+//! The files of one lineage at a destination.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,14 +14,14 @@ pub const SNAPSHOT: &str = ".db";
 /// The extension of the file that is written after a snapshot was verified.
 pub const RECEIPT: &str = ".ok";
 
-/// The folder of a history, together with the files that it has inherited.
+/// The directory of a lineage, together with the files that it has inherited.
 #[derive(Clone, Debug)]
 pub struct Repository {
     /// Where it is.
     pub destination: Arc<dyn Destination>,
     /// Its name.
     pub name: RepositoryName,
-    /// Its files in the folder without a history.
+    /// Its files in the directory without a lineage.
     pub inherited: Arc<Inherited>,
 }
 
@@ -91,14 +91,14 @@ impl Repository {
             };
             match inherited {
                 Some(inherited) => repository.inherited = Arc::new(inherited),
-                // The files then look like those of another history, so they can be restored and are not removed.
+                // The files then look like those of another lineage, so they can be restored and are not removed.
                 None => tracing::warn!(file = destination.show(&path), "cannot read the list of inherited backups"),
             }
         }
         Ok(repository)
     }
 
-    /// The names of all folders at a destination, in order.
+    /// The names of all directories at a destination, in order.
     pub fn all(destination: &Arc<dyn Destination>) -> Result<Vec<RepositoryName>, BackupError> {
         let mut names: Vec<_> =
             destination.list("")?.directories.iter().filter_map(|name| RepositoryName::read(name)).collect();
@@ -106,18 +106,18 @@ impl Repository {
         Ok(names)
     }
 
-    /// The same for the folders of one history.
+    /// The same for the directories of one lineage.
     pub fn branches(
         destination: &Arc<dyn Destination>,
         cluster: u64,
-        history: u64,
+        lineage: u64,
     ) -> Result<Vec<RepositoryName>, BackupError> {
         let mut names = Repository::all(destination)?;
-        names.retain(|name| name.cluster == cluster && name.branch.is_some_and(|branch| branch.history == history));
+        names.retain(|name| name.cluster == cluster && name.branch.is_some_and(|branch| branch.lineage == lineage));
         Ok(names)
     }
 
-    /// The whole folder of the clusters with this ID that do not know their history.
+    /// The whole directory of the clusters with this ID that do not know their lineage.
     pub fn former(&self) -> Repository {
         Repository::new(&self.destination, RepositoryName { branch: None, ..self.name })
     }
@@ -127,12 +127,12 @@ impl Repository {
         self.destination.show(&self.name.to_string())
     }
 
-    /// True if a backup is in the folder without a history.
+    /// True if a backup is in the directory without a lineage.
     pub fn is_former(&self, name: &BackupName) -> bool {
         self.name.branch.is_none() || self.inherited.backups.contains(name)
     }
 
-    /// True if a backup is certainly of this history. No other may be removed.
+    /// True if a backup is certainly of this lineage. No other may be removed.
     pub fn owns(&self, name: &BackupName) -> bool {
         !self.is_former(name) || name.timeline.is_some_and(|timeline| self.inherited.proven.contains(&timeline))
     }
@@ -143,18 +143,18 @@ impl Repository {
         !is_former || self.inherited.proven.contains(&timeline)
     }
 
-    fn folder(&self, is_inherited: bool) -> RepositoryName {
+    fn directory_name(&self, is_inherited: bool) -> RepositoryName {
         RepositoryName { branch: self.name.branch.filter(|_| !is_inherited), ..self.name }
     }
 
     /// The path of a file of a backup.
     pub fn backup_path(&self, name: &BackupName, extension: &str) -> String {
-        format!("{}/backups/{name}{extension}", self.folder(self.is_former(name)))
+        format!("{}/backups/{name}{extension}", self.directory_name(self.is_former(name)))
     }
 
     /// The path of a segment.
     pub fn segment_path(&self, name: &SegmentName) -> String {
-        format!("{}/changes/{name}", self.folder(name.is_inherited))
+        format!("{}/changes/{name}", self.directory_name(name.is_inherited))
     }
 
     fn is_heir(&self) -> bool {
@@ -178,8 +178,8 @@ impl Repository {
 
     /// Lists the backups. This reads no file.
     pub fn backups(&self) -> Result<Backups, BackupError> {
-        let folder = format!("{}/backups/", self.name);
-        let listing = self.destination.list(&folder)?;
+        let directory = format!("{}/backups/", self.name);
+        let listing = self.destination.list(&directory)?;
         let files: BTreeMap<String, u64> = listing.files.into_iter().collect();
         let mut backups = if self.is_heir() { self.former().backups()? } else { Backups::default() };
         backups.good.retain(|backup| self.inherited.backups.contains(&backup.name));
@@ -190,7 +190,7 @@ impl Repository {
             let Some(name) = BackupName::read(stem) else { continue };
             let is_good = [SNAPSHOT, RECEIPT].iter().all(|end| files.contains_key(&format!("{stem}{end}")));
             if !is_good || file.ends_with(PART) {
-                backups.unfinished.push((name, format!("{folder}{file}")));
+                backups.unfinished.push((name, format!("{directory}{file}")));
             } else if file.ends_with(SNAPSHOT) {
                 backups.good.push(Backup { name, bytes, is_measured: !listing.encrypted.contains(file) });
             }
@@ -201,15 +201,15 @@ impl Repository {
 
     /// Lists the segments.
     pub fn segments(&self) -> Result<Segments, BackupError> {
-        let folder = format!("{}/changes/", self.name);
+        let directory = format!("{}/changes/", self.name);
         let mut segments = if self.is_heir() { self.former().segments()? } else { Segments::default() };
         segments.whole.retain(|name| self.inherited.has_segment(name));
         segments.whole.iter_mut().for_each(|name| name.is_inherited = true);
         segments.unfinished.retain(|(name, _)| self.inherited.has_segment(name));
-        for (file, _) in self.destination.list(&folder)?.files {
+        for (file, _) in self.destination.list(&directory)?.files {
             segments.whole.extend(SegmentName::read(&file));
             let part = file.strip_suffix(PART).and_then(SegmentName::read);
-            segments.unfinished.extend(part.map(|name| (name, format!("{folder}{file}"))));
+            segments.unfinished.extend(part.map(|name| (name, format!("{directory}{file}"))));
         }
         segments.whole.sort();
         Ok(segments)
@@ -227,7 +227,7 @@ mod tests {
 
     #[test]
     fn a_list_of_inherited_backups_that_cannot_be_decrypted_blocks_nothing() {
-        let name = RepositoryName { cluster: 1, branch: Some(Branch { history: 2, number: 1 }) };
+        let name = RepositoryName { cluster: 1, branch: Some(Branch { lineage: 2, number: 1 }) };
         let storage = Memory::default();
         storage.write(&format!("{name}/{}.age", inherited::FILE), b"ciphertext").unwrap();
         let without_key: Arc<dyn Destination> = Arc::new(Encrypted::new(Arc::new(storage), "", "").unwrap());

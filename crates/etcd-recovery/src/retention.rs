@@ -1,4 +1,4 @@
-//! Removes old and unfinished files. Only files with our names that are certainly of this history are ever considered.
+//! Removes old and unfinished files. Only files with our names that are certainly of this lineage are ever considered.
 
 use std::collections::BTreeMap;
 

@@ -28,14 +28,14 @@ pub fn run(shared: &BackupState) {
 
 struct Member<'s> {
     shared: &'s BackupState,
-    /// While another member makes the backups: the directories of the history, and this cluster's among them.
+    /// While another member makes the backups: the directories of the lineage, and this cluster's among them.
     watched: RefCell<Option<(Vec<RepositoryName>, RepositoryName)>>,
 }
 
 #[derive(PartialEq)]
 struct Role {
     has_caught_up: bool,
-    history: Option<u64>,
+    lineage: Option<u64>,
     writes_to: Option<(RepositoryName, Timeline)>,
 }
 
@@ -47,7 +47,7 @@ impl Subject for Member<'_> {
     fn role(&self) -> Role {
         let has_caught_up = *self.shared.store.caught_up().borrow();
         let writes_to = self.shared.current().map(|chosen| (chosen.repository.name, chosen.timeline));
-        Role { has_caught_up, history: self.shared.history(), writes_to }
+        Role { has_caught_up, lineage: self.shared.lineage(), writes_to }
     }
 
     fn survey(&self) -> Result<Survey<Self::Backup>, BackupError> {
@@ -61,7 +61,7 @@ impl Subject for Member<'_> {
             return Ok(Survey::Standby);
         };
         let repository = &chosen.repository;
-        // The directory of a history gets a backup at once, so that it does not depend on what it has inherited.
+        // The directory of a lineage gets a backup at once, so that it does not depend on what it has inherited.
         let counts = |name: &BackupName| {
             name.timeline == Some(chosen.timeline) && (repository.name.branch.is_none() || !repository.is_former(name))
         };
@@ -144,14 +144,14 @@ impl Member<'_> {
     /// Looks at the backups that another member makes.
     fn watch(&self) -> Result<(), BackupError> {
         let shared = self.shared;
-        let Some(history) = shared.history() else {
-            return self.list(&lineage::before_history(shared)?.0).map(drop);
+        let Some(lineage) = shared.lineage() else {
+            return self.list(&lineage::before_lineage(shared)?.0).map(drop);
         };
         let destination = &shared.schedule.destination;
-        let names = Repository::branches(destination, shared.store.status().cluster_id, history)?;
+        let names = Repository::branches(destination, shared.store.status().cluster_id, lineage)?;
         let own = match self.watched.take().filter(|(before, _)| *before == names) {
             Some((_, own)) => own,
-            None => lineage::branch(shared, history, None)?.name,
+            None => lineage::branch(shared, lineage, None)?.name,
         };
         // Until the leader has made a new directory, the choice can still change.
         self.watched.replace(names.contains(&own).then_some((names, own)));

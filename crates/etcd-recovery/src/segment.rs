@@ -38,7 +38,7 @@ pub struct Record {
     /// When the member saw it.
     #[prost(uint64, tag = "2")]
     pub time: u64,
-    /// True if the member read it later from its history. It was then made at some moment before `time`.
+    /// True if the member read it later from its MVCC history. It was then made at some moment before `time`.
     #[prost(bool, tag = "3")]
     pub is_late: bool,
     #[prost(message, repeated, tag = "4")]
@@ -99,7 +99,7 @@ impl Record {
         events.chunk_by(|one, next| one.kv.mod_revision == next.kv.mod_revision).map(record).collect()
     }
 
-    /// Revisions from a state's history, for at most one segment. None if the first one is no longer there.
+    /// Revisions from a state's MVCC history, for at most one segment. None if the first one is no longer there.
     pub fn of_history(reader: &Reader, first: i64, last: i64, time: u64) -> Result<Option<Vec<Record>>, KvError> {
         let page = match reader.events(first, usize::try_from(last - first + 1).unwrap_or(1), SEGMENT_BYTES) {
             Ok(page) => page,

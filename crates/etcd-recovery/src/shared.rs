@@ -61,9 +61,9 @@ pub type Duty = u64;
 pub struct Chosen {
     /// The duty in which it was chosen.
     pub duty: Duty,
-    /// The folder.
+    /// The directory.
     pub repository: Repository,
-    /// The claim to it. There is none to the folder without a history, which clusters share.
+    /// The claim to it. There is none to the directory without a lineage, which clusters share.
     pub claim: Option<Claim>,
     /// The timeline.
     pub timeline: Timeline,
@@ -94,7 +94,7 @@ impl BackupState {
     }
 
     /// A random number for a name.
-    pub fn chance(&self) -> u32 {
+    pub fn random(&self) -> u32 {
         self.host.entropy.draw() as u32
     }
 
@@ -104,10 +104,10 @@ impl BackupState {
         self.store.members().into_iter().map(|member| member.id).filter(|id| self.by_all && *id != own).collect()
     }
 
-    /// The ID of the cluster's history. None for a moment after a start, and while it has members of an earlier
+    /// The ID of the cluster's lineage. None for a moment after a start, and while it has members of an earlier
     /// version.
-    pub fn history(&self) -> Option<u64> {
-        self.store.history().map(|history| history.get())
+    pub fn lineage(&self) -> Option<u64> {
+        self.store.history().map(|lineage| lineage.get())
     }
 
     /// The current duty, if this member has one.
@@ -122,11 +122,11 @@ impl BackupState {
         self.chosen.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The last choice, if it was made in this duty and for this history.
+    /// The last choice, if it was made in this duty and for this lineage.
     pub fn current(&self) -> Option<Chosen> {
         let chosen = self.chosen().clone()?;
-        let history = chosen.repository.name.branch.map(|branch| branch.history);
-        (self.duty() == Some(chosen.duty) && self.history() == history).then_some(chosen)
+        let lineage = chosen.repository.name.branch.map(|branch| branch.lineage);
+        (self.duty() == Some(chosen.duty) && self.lineage() == lineage).then_some(chosen)
     }
 
     /// Waits until the member has everything that the cluster has committed.

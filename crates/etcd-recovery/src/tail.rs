@@ -1,5 +1,5 @@
 //! The newest changes in memory, with the times at which they were made. Every member keeps them, so that a new leader
-//! can save what the former one has not saved, even if the history was compacted meanwhile.
+//! can save what the former one has not saved, even if the MVCC history was compacted meanwhile.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};

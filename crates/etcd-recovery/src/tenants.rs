@@ -101,9 +101,9 @@ impl Tenant<'_> {
     fn repository(&self) -> Repository {
         let own = Subdirectory::new(&self.member.schedule().destination, &directory(&self.record.name));
         let destination: Arc<dyn Destination> = Arc::new(own);
-        // The ID of a tenant is never used again, so it also names its one history.
+        // The ID of a tenant is never used again, so it also names its one lineage.
         let id = self.record.id;
-        Repository::new(&destination, RepositoryName { cluster: id, branch: Some(Branch { history: id, number: 1 }) })
+        Repository::new(&destination, RepositoryName { cluster: id, branch: Some(Branch { lineage: id, number: 1 }) })
     }
 }
 
@@ -159,7 +159,7 @@ impl Subject for Tenant<'_> {
         open.store().check_agreement().map_err(BackupError::Diverged)?;
         let mut stream = member.process().wait(open.store().snapshot_stream())?.map_err(BackupError::NoSnapshot)?;
         let header = *stream.header();
-        let timeline = Some(Timeline { founder: self.record.id, chance: 0 });
+        let timeline = Some(Timeline { founder: self.record.id, random: 0 });
         let snapshot = Snapshot { header, estimate: stream.estimated_bytes(), timeline, last_change: None };
         let backup = save::save(&repository, &snapshot, &mut save::blobs(&mut stream, &|| member.is_stopping()))?;
         self.saved_index.set(Some(header.index));

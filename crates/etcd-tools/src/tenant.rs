@@ -164,7 +164,7 @@ struct RestoreArgs {
     #[arg(long, default_value_t = 0, value_name = "N")]
     bump_revision: u64,
     #[command(flatten)]
-    place: DestinationArgs,
+    destination: DestinationArgs,
     #[command(flatten)]
     change: ChangeFlags,
 }
@@ -288,8 +288,8 @@ fn restore(runtime: &Runtime, admin: &Admin, args: &RestoreArgs) -> Result<Value
     let of = args.of.as_ref().unwrap_or(name);
     let served = runtime.block_on(admin.find(of))?;
     let own = served.and_then(|it| u64::from_str_radix(it["id"].as_str()?, 16).ok());
-    let place = kontiki_backups::flags::open("from", from, &args.place.options(&|_| String::new()))?;
-    let (repository, backup) = backups::choose(&place, of, own, args.backup.as_deref())?;
+    let destination = kontiki_backups::flags::open("from", from, &args.destination.options(&|_| String::new()))?;
+    let (repository, backup) = backups::choose(&destination, of, own, args.backup.as_deref())?;
     eprintln!("Restoring the backup taken at {} (revision {})", time::show(backup.name.time), backup.name.revision);
     backups::with_file(&repository, &backup, send)
 }

@@ -43,7 +43,7 @@ impl State {
     }
 }
 
-/// The action of a verdict, for programs. It has the names of members.
+/// The action of a health status, for programs. It has the names of members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Remedy {
     /// Start so many of these members.
@@ -61,7 +61,7 @@ type Action = (String, Option<Remedy>);
 
 /// The health of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Verdict {
+pub struct ClusterHealth {
     /// Its state.
     pub state: State,
     /// What that means for clients, as a sentence.
@@ -74,7 +74,7 @@ pub struct Verdict {
     pub spare: Option<usize>,
 }
 
-impl fmt::Display for Verdict {
+impl fmt::Display for ClusterHealth {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}{}{}", self.consequence, if self.action.is_empty() { "" } else { " " }, self.action)
     }
@@ -82,10 +82,10 @@ impl fmt::Display for Verdict {
 
 /// Judges a cluster.
 #[must_use]
-pub fn judge(seen: &Observation) -> Verdict {
+pub fn judge(seen: &Observation) -> ClusterHealth {
     let all: Vec<usize> = (0..seen.members.len()).collect();
     let noun = seen.product.noun();
-    let verdict = |state, consequence: &str, (action, remedy): Action, spare| Verdict {
+    let health = |state, consequence: &str, (action, remedy): Action, spare| ClusterHealth {
         state,
         consequence: consequence.to_owned(),
         action,
@@ -93,7 +93,7 @@ pub fn judge(seen: &Observation) -> Verdict {
         spare,
     };
     let unknown = |action: String| {
-        verdict(State::Unknown, "Cannot determine whether the cluster is accepting writes.", (action, None), None)
+        health(State::Unknown, "Cannot determine whether the cluster is accepting writes.", (action, None), None)
     };
     if seen.age > AGE_MAX {
         return unknown(format!("Check again: this status is {} s old.", seen.age.as_secs()));
@@ -114,11 +114,11 @@ pub fn judge(seen: &Observation) -> Verdict {
             true => "Writes have stopped.",
             false => "Writes to some keys have stopped.",
         };
-        return verdict(State::Down, consequence, seen.revival(group), None);
+        return health(State::Down, consequence, seen.revival(group), None);
     }
     if let Some(trouble) = seen.troubles.iter().find(|trouble| trouble.stops_writes) {
         let remedy = seen.repair(&all, DiskFull).and_then(|(_, remedy)| remedy);
-        return verdict(
+        return health(
             State::Down,
             &format!("Writes are being rejected. {}", trouble.what),
             (trouble.action.clone(), remedy),
@@ -147,17 +147,15 @@ pub fn judge(seen: &Observation) -> Verdict {
         .into_iter()
         .find_map(|condition| seen.repair(&all, condition));
     match (repair.or_else(|| seen.relink()), seen.troubles.first()) {
-        (Some(action), _) => verdict(State::Degraded, &consequence, action, spare),
+        (Some(action), _) => health(State::Degraded, &consequence, action, spare),
         (None, Some(trouble)) => {
-            verdict(State::Degraded, &format!("{consequence} {}", trouble.what), (trouble.action.clone(), None), spare)
+            health(State::Degraded, &format!("{consequence} {}", trouble.what), (trouble.action.clone(), None), spare)
         }
-        (None, None) if unchecked.is_empty() => {
-            verdict(State::Healthy, &healthy(spare, noun), Action::default(), spare)
-        }
+        (None, None) if unchecked.is_empty() => health(State::Healthy, &healthy(spare, noun), Action::default(), spare),
         (None, None) => {
             let action = format!("Find out why {} could not be queried.", seen.names(&unchecked, "and"));
             let consequence = format!("Writes work, but the health of some {noun}s is unknown.");
-            verdict(State::Unknown, &consequence, (action, None), None)
+            health(State::Unknown, &consequence, (action, None), None)
         }
     }
 }

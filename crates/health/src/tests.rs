@@ -36,8 +36,8 @@ fn the_consequence_comes_first_and_then_one_action() {
         (&[Silent, Silent, Unchecked], false, State::Unknown, "No member is responding"),
     ];
     for (conditions, is_confirmed, state, words) in cases {
-        let verdict = judge(&one_group(conditions, Some(is_confirmed)));
-        assert!(verdict.state == state && verdict.to_string().contains(words), "{conditions:?}: {verdict:?}");
+        let health = judge(&one_group(conditions, Some(is_confirmed)));
+        assert!(health.state == state && health.to_string().contains(words), "{conditions:?}: {health:?}");
     }
 }
 
@@ -86,28 +86,27 @@ fn for_all_faults_of_five_members_the_verdict_is_true_and_its_advice_heals() {
             let (has_leader, spare) = (count(&[Works, DiskHangs]) >= 3, count(&[Works]).checked_sub(3));
             let shown: Vec<_> =
                 truth.iter().map(|fault| if *fault == Works && !has_leader { CutOff } else { *fault }).collect();
-            let verdict = judge(&one_group(&shown, Some(has_leader)));
+            let health = judge(&one_group(&shown, Some(has_leader)));
             let expected = match spare {
                 _ if count(&[Silent]) == 5 => State::Unknown,
                 None => State::Down,
                 Some(2) => State::Healthy,
                 Some(_) => State::Degraded,
             };
-            assert_eq!((verdict.state, verdict.spare), (expected, spare), "{truth:?}: {verdict}");
+            assert_eq!((health.state, health.spare), (expected, spare), "{truth:?}: {health}");
             if matches!(expected, State::Healthy | State::Unknown) {
                 break;
             }
             let mended = [("Start", Silent), ("Check the disk", DiskHangs), ("Check the network", CutOff)];
-            let mended =
-                mended.into_iter().find(|(words, _)| verdict.action.starts_with(words)).map(|(_, fault)| fault);
+            let mended = mended.into_iter().find(|(words, _)| health.action.starts_with(words)).map(|(_, fault)| fault);
             for (number, fault) in (1..).zip(&mut truth) {
                 if Some(*fault) == mended
-                    && (verdict.action.contains(&format!("m{number}")) || verdict.action.contains("more"))
+                    && (health.action.contains(&format!("m{number}")) || health.action.contains("more"))
                 {
                     *fault = Works;
                 }
             }
-            assert!(round < 4, "case {case} does not heal: {truth:?}: {verdict}");
+            assert!(round < 4, "case {case} does not heal: {truth:?}: {health}");
         }
     }
 }

@@ -91,7 +91,7 @@ async fn test(stores: &mut Stores, args: &BenchArgs) -> Result<Report, String> {
     let client = || stores.client().with_patience(CLIENT_TIMEOUT);
     let writing = try_join_all((0..WRITERS).map(|writer| writers::write(client(), writer, random(), until)));
     let paying = try_join_all((0..TELLERS).map(|teller| bank::transfer(client(), teller, random(), until)));
-    let (auditing, steering) = (bank::audit(client(), until), ranges::steer(client(), random(), until));
+    let (auditing, steering) = (bank::audit(client(), until), ranges::administer(client(), random(), until));
     let mut seen = ranges::Seen::default();
     let watching = seen.watch(client(), until);
     let load = async { tokio::try_join!(writing, paying, auditing, steering, watching) };

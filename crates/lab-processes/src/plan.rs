@@ -30,8 +30,9 @@ const OF_STORES: Kind = Kind { file: "stores.json", prefix: "store", plural: "st
 /// The whole demo.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Plan {
-    /// One entry for each member.
-    pub seats: Vec<MemberPorts>,
+    /// The port assignment of each member.
+    #[serde(rename = "seats")] // the name in the files of existing demos
+    pub assignments: Vec<MemberPorts>,
     /// The port that the first member should have, if another process uses it.
     #[serde(skip)]
     pub taken: Option<u16>,
@@ -87,8 +88,8 @@ impl Plan {
             let text = std::fs::read_to_string(&path).map_err(failed("cannot read the demo configuration file"))?;
             let plan: Plan =
                 serde_json::from_str(&text).map_err(|source| DemoError::Plan { path: path.clone(), source })?;
-            if members.is_some_and(|members| members != plan.seats.len()) {
-                let (path, found) = (directory.to_owned(), plan.seats.len());
+            if members.is_some_and(|members| members != plan.assignments.len()) {
+                let (path, found) = (directory.to_owned(), plan.assignments.len());
                 return Err(DemoError::OtherSize { path, found, kind: kind.plural });
             }
             plan.resume(port)?
@@ -104,7 +105,7 @@ impl Plan {
     /// ports is in use, a free one replaces it.
     fn choose(kind: &Kind, members: usize, port: Option<u16>) -> Result<Plan, DemoError> {
         let mut ports = Ports::default();
-        let mut seats = Vec::new();
+        let mut assignments = Vec::new();
         for number in 0..members as u16 {
             let preferred = match port {
                 Some(0) => None,
@@ -117,49 +118,52 @@ impl Plan {
                 _ => ports.near(preferred)?,
             };
             let peer_port = ports.near(preferred.and_then(|port| port.checked_add(1)))?;
-            seats.push(MemberPorts { name: format!("{}{}", kind.prefix, number + 1), client_port, peer_port });
+            assignments.push(MemberPorts { name: format!("{}{}", kind.prefix, number + 1), client_port, peer_port });
         }
-        Ok(Plan::checked(seats, port.is_none().then_some(CUSTOMARY)))
+        Ok(Plan::checked(assignments, port.is_none().then_some(CUSTOMARY)))
     }
 
     /// Uses the stored members again. Their peer ports must be free, because the members know each other by them. The
     /// client ports may change.
     fn resume(self, port: Option<u16>) -> Result<Plan, DemoError> {
         let mut ports = Ports::default();
-        let mut seats = self.seats;
-        until_free(&seats);
-        for seat in &seats {
-            if ports.take(seat.peer_port).is_err() {
-                return Err(DemoError::PeerPort { port: seat.peer_port, name: seat.name.clone() });
+        let mut assignments = self.assignments;
+        until_free(&assignments);
+        for assignment in &assignments {
+            if ports.take(assignment.peer_port).is_err() {
+                return Err(DemoError::PeerPort { port: assignment.peer_port, name: assignment.name.clone() });
             }
         }
-        let before = seats.first().map(|seat| seat.client_port);
-        for (number, seat) in seats.iter_mut().enumerate() {
-            seat.client_port = match port {
+        let before = assignments.first().map(|assignment| assignment.client_port);
+        for (number, assignment) in assignments.iter_mut().enumerate() {
+            assignment.client_port = match port {
                 Some(port) if number == 0 && port != 0 => ports.exactly(port)?,
                 Some(port) if port != 0 => ports.near(port.checked_add(2 * number as u16))?,
-                _ => ports.near(Some(seat.client_port))?,
+                _ => ports.near(Some(assignment.client_port))?,
             };
         }
-        Ok(Plan::checked(seats, before.filter(|_| port.is_none())))
+        Ok(Plan::checked(assignments, before.filter(|_| port.is_none())))
     }
 
     /// The port for the demo's page: the one after those of the members, if their first one was chosen. Zero for any.
     pub fn page_port(&self, port: Option<u16>) -> u16 {
-        port.filter(|port| *port != 0).and_then(|port| port.checked_add(2 * self.seats.len() as u16)).unwrap_or(0)
+        port.filter(|port| *port != 0).and_then(|port| port.checked_add(2 * self.assignments.len() as u16)).unwrap_or(0)
     }
 
-    fn checked(seats: Vec<MemberPorts>, preferred: Option<u16>) -> Plan {
-        let taken = preferred.filter(|port| seats.first().is_some_and(|seat| seat.client_port != *port));
-        Plan { seats, taken }
+    fn checked(assignments: Vec<MemberPorts>, preferred: Option<u16>) -> Plan {
+        let taken =
+            preferred.filter(|port| assignments.first().is_some_and(|assignment| assignment.client_port != *port));
+        Plan { assignments, taken }
     }
 }
 
 /// Waits a moment for the members of a demo that was just killed: their processes end a little later.
-fn until_free(seats: &[MemberPorts]) {
+fn until_free(assignments: &[MemberPorts]) {
     let is_free = |port: u16| port == 0 || TcpListener::bind(("127.0.0.1", port)).is_ok();
     let deadline = Instant::now() + FREE_TIMEOUT;
-    while !seats.iter().all(|seat| is_free(seat.client_port) && is_free(seat.peer_port)) && Instant::now() < deadline {
+    while !assignments.iter().all(|assignment| is_free(assignment.client_port) && is_free(assignment.peer_port))
+        && Instant::now() < deadline
+    {
         std::thread::sleep(Duration::from_millis(10));
     }
 }
@@ -209,7 +213,7 @@ mod tests {
     use super::*;
 
     fn ports(plan: &Plan) -> Vec<(u16, u16)> {
-        plan.seats.iter().map(|seat| (seat.client_port, seat.peer_port)).collect()
+        plan.assignments.iter().map(|assignment| (assignment.client_port, assignment.peer_port)).collect()
     }
 
     #[test]
@@ -241,7 +245,7 @@ mod tests {
         assert!(error.contains(&format!("--port {taken}")) && error.contains("in use"), "{error}");
         drop(held);
         let plan = Plan::find(directory.path(), None, Some(taken)).unwrap();
-        assert_eq!((plan.seats[0].client_port, plan.taken), (taken, None));
+        assert_eq!((plan.assignments[0].client_port, plan.taken), (taken, None));
     }
 
     #[test]
@@ -251,8 +255,8 @@ mod tests {
         let (client, peer) = ports(&first)[0];
         let held = TcpListener::bind(("127.0.0.1", client)).unwrap();
         let moved = Plan::find(directory.path(), None, None).unwrap();
-        assert_eq!((moved.taken, moved.seats[0].peer_port), (Some(client), peer));
-        assert_ne!(moved.seats[0].client_port, client);
+        assert_eq!((moved.taken, moved.assignments[0].peer_port), (Some(client), peer));
+        assert_ne!(moved.assignments[0].client_port, client);
         drop(held);
         let back = Plan::find(directory.path(), None, Some(client)).unwrap();
         assert_eq!(ports(&back), [(client, peer)]);

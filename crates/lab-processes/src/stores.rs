@@ -24,7 +24,7 @@ const LOOK_AGAIN: Duration = Duration::from_millis(50);
 /// All stores. They are counted from zero here, and their names from one.
 pub struct Stores {
     directory: PathBuf,
-    seats: Vec<MemberPorts>,
+    assignments: Vec<MemberPorts>,
     /// The flags that all stores get.
     flags: Vec<String>,
     running: Vec<Option<(Process, Option<Door>)>>,
@@ -37,14 +37,14 @@ pub struct Stores {
 impl Stores {
     /// Describes the stores of a plan. None runs yet.
     pub fn new(directory: &Path, plan: &Plan, flags: Vec<String>) -> Result<Stores, DemoError> {
-        let endpoints: Vec<String> = plan.seats.iter().map(MemberPorts::client_url).collect();
+        let endpoints: Vec<String> = plan.assignments.iter().map(MemberPorts::client_url).collect();
         let remote = Remote::new(&endpoints, None).map_err(|error| DemoError::Stores(error.to_string()))?;
         Ok(Stores {
             directory: directory.to_owned(),
-            seats: plan.seats.clone(),
+            assignments: plan.assignments.clone(),
             flags,
-            running: plan.seats.iter().map(|_| None).collect(),
-            paused: vec![false; plan.seats.len()],
+            running: plan.assignments.iter().map(|_| None).collect(),
+            paused: vec![false; plan.assignments.len()],
             links: None,
             remote: Arc::new(remote),
         })
@@ -57,7 +57,7 @@ impl Stores {
 
     /// Lets all traffic between the stores pass through this process, so that [`Stores::cut`] works.
     pub fn with_relays(self) -> Stores {
-        Stores { links: Some(Links::new(self.seats.len())), ..self }
+        Stores { links: Some(Links::new(self.assignments.len())), ..self }
     }
 
     /// Starts all stores, and waits until every range has its replicas.
@@ -112,20 +112,20 @@ impl Stores {
 
     /// Starts a store that does not run.
     pub async fn start(&mut self, store: usize) -> Result<(), DemoError> {
-        let seat = &self.seats[store];
-        let failed = |error: std::io::Error| DemoError::Stores(format!("cannot start {}: {error}", seat.name));
-        let inner = if self.links.is_some() { free_port()? } else { seat.peer_port };
+        let assignment = &self.assignments[store];
+        let failed = |error: std::io::Error| DemoError::Stores(format!("cannot start {}: {error}", assignment.name));
+        let inner = if self.links.is_some() { free_port()? } else { assignment.peer_port };
         let door = match &self.links {
-            Some(links) => Some(links.open(store, seat.peer_port, inner).await.map_err(failed)?),
+            Some(links) => Some(links.open(store, assignment.peer_port, inner).await.map_err(failed)?),
             None => None,
         };
         let mut flags = vec![
             "store".to_owned(),
-            format!("--data-dir={}", seat.data_dir(&self.directory).display()),
+            format!("--data-dir={}", assignment.data_dir(&self.directory).display()),
             format!("--listen={}", self.address(store)),
             format!("--peer-listen=127.0.0.1:{inner}"),
-            format!("--peer-advertise={}", seat.peer_url()),
-            format!("--log-outputs={}", self.directory.join(format!("{}.log", seat.name)).display()),
+            format!("--peer-advertise={}", assignment.peer_url()),
+            format!("--log-outputs={}", self.directory.join(format!("{}.log", assignment.name)).display()),
             "--log-format=console".to_owned(),
         ];
         let others = (0..self.count()).filter(|other| *other != store && !self.is_new(*other));
@@ -211,7 +211,7 @@ impl Stores {
 
     /// What the cluster knows about a store.
     pub fn find<'s>(&self, store: usize, status: &'s ClusterStatus) -> Option<&'s StoreStatus> {
-        let url = self.seats[store].peer_url();
+        let url = self.assignments[store].peer_url();
         status.stores.iter().rev().find(|found| found.info.peer_url == url)
     }
 
@@ -222,17 +222,17 @@ impl Stores {
 
     /// The number of stores.
     pub fn count(&self) -> usize {
-        self.seats.len()
+        self.assignments.len()
     }
 
     /// The name of a store, which is also that of its directory.
     pub fn name(&self, store: usize) -> &str {
-        &self.seats[store].name
+        &self.assignments[store].name
     }
 
     /// The address of a store for clients.
     pub fn address(&self, store: usize) -> String {
-        format!("127.0.0.1:{}", self.seats[store].client_port)
+        format!("127.0.0.1:{}", self.assignments[store].client_port)
     }
 
     /// The number of a store's process, if it runs.
@@ -241,6 +241,6 @@ impl Stores {
     }
 
     fn is_new(&self, store: usize) -> bool {
-        Node::is_new(&self.seats[store].data_dir(&self.directory))
+        Node::is_new(&self.assignments[store].data_dir(&self.directory))
     }
 }

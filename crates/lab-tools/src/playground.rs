@@ -45,11 +45,11 @@ pub struct PlaygroundArgs {
 /// Runs the command.
 pub fn run(args: &PlaygroundArgs) -> ExitCode {
     let done = match &args.out {
-        Some(folder) => write(folder).map(|()| {
+        Some(directory) => write(directory).map(|()| {
             println!(
                 "Wrote the playground to {}. Serve the directory with a web server; the page does not work as a local \
                  file.",
-                folder.display()
+                directory.display()
             );
         }),
         None => serve(args),
@@ -64,18 +64,18 @@ pub fn run(args: &PlaygroundArgs) -> ExitCode {
 }
 
 /// Writes all files. Files of others stay as they are.
-fn write(folder: &Path) -> Result<(), Box<dyn Error>> {
+fn write(directory: &Path) -> Result<(), Box<dyn Error>> {
     let failed =
         |path: &Path, error: io::Error| format!("{}: {error}; pass a writable directory to --out", path.display());
-    std::fs::create_dir_all(folder).map_err(|error| failed(folder, error))?;
-    let is_ours = folder.join("raft.wasm").exists();
-    let is_empty = std::fs::read_dir(folder).map_err(|error| failed(folder, error))?.next().is_none();
+    std::fs::create_dir_all(directory).map_err(|error| failed(directory, error))?;
+    let is_ours = directory.join("raft.wasm").exists();
+    let is_empty = std::fs::read_dir(directory).map_err(|error| failed(directory, error))?.next().is_none();
     if !is_ours && !is_empty {
-        return Err(format!("{} contains other files; choose an empty directory", folder.display()).into());
+        return Err(format!("{} contains other files; choose an empty directory", directory.display()).into());
     }
     for file in FILES {
-        let path = folder.join(file.path);
-        let parent = path.parent().unwrap_or(folder);
+        let path = directory.join(file.path);
+        let parent = path.parent().unwrap_or(directory);
         std::fs::create_dir_all(parent).map_err(|error| failed(parent, error))?;
         std::fs::write(&path, file.bytes).map_err(|error| failed(&path, error))?;
     }
@@ -136,8 +136,8 @@ mod tests {
 
     #[test]
     fn the_page_is_written_into_an_empty_directory_and_again() {
-        let folder = tempfile::tempdir().unwrap();
-        let out = folder.path().join("new/page");
+        let directory = tempfile::tempdir().unwrap();
+        let out = directory.path().join("new/page");
         write(&out).unwrap();
         std::fs::write(out.join("index.html"), "old").unwrap();
         write(&out).unwrap();
@@ -147,9 +147,9 @@ mod tests {
 
     #[test]
     fn files_of_others_are_not_replaced() {
-        let folder = tempfile::tempdir().unwrap();
-        std::fs::write(folder.path().join("index.html"), "mine").unwrap();
-        assert!(write(folder.path()).unwrap_err().to_string().contains("other files"));
-        assert_eq!(std::fs::read(folder.path().join("index.html")).unwrap(), b"mine");
+        let directory = tempfile::tempdir().unwrap();
+        std::fs::write(directory.path().join("index.html"), "mine").unwrap();
+        assert!(write(directory.path()).unwrap_err().to_string().contains("other files"));
+        assert_eq!(std::fs::read(directory.path().join("index.html")).unwrap(), b"mine");
     }
 }

@@ -1,7 +1,7 @@
 //! The server for etcd's clients: gRPC, the JSON gateway and the HTTP endpoints, on top of [`kontiki_store`].
 //!
-//! [`serve`] accepts clients on the sockets in [`ServerOptions`]. Each folder of the source has one job, and uses only
-//! those below it:
+//! [`serve`] accepts clients on the sockets in [`ServerOptions`]. Each directory of the source has one job, and uses
+//! only those below it:
 //!
 //! - `endpoint`: what each kind of listener serves, and with which limits. `kontiki-rpc-server` has the connections themselves.
 //! - `selection`: to which tenant a request belongs. `tenant_ports` opens their ports, and `share` limits what they use.

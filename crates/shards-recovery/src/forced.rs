@@ -343,7 +343,7 @@ impl Recovery<'_> {
 
     /// Drains the lost stores, and removes those that no range names any more.
     pub async fn retire(&self) -> Result<Retirement, RecoveryError> {
-        let steer = |order| self.client.call(Request::Steer(order));
+        let administer = |order| self.client.call(Request::Steer(order));
         let Response::Cluster(status) = self.client.call(Request::Placement(Placement::Cluster)).await? else {
             return Err(Error::Unknown("unexpected response from the placement service".to_owned()).into());
         };
@@ -353,7 +353,7 @@ impl Recovery<'_> {
         // The survivors are needed now, and the last store that serves could not be drained.
         for store in status.stores.iter().map(|store| store.info.id).filter(|id| !self.lost.contains(id)) {
             if state_of(store) == Some(StoreState::Draining) {
-                steer(Steer::Undrain(store)).await?;
+                administer(Steer::Undrain(store)).await?;
                 retirement.undrained.push(store);
             }
         }
@@ -362,14 +362,14 @@ impl Recovery<'_> {
             if state_of(store).is_none() {
                 let url = format!("lost-store-{store}.invalid:1");
                 let token = self.host.entropy.draw();
-                steer(Steer::Join { token, id: Some(store), client_url: url.clone(), peer_url: url }).await?;
+                administer(Steer::Join { token, id: Some(store), client_url: url.clone(), peer_url: url }).await?;
             }
-            steer(Steer::Drain(store)).await?;
+            administer(Steer::Drain(store)).await?;
             retirement.draining.push(store);
         }
         for _ in 0..REMOVAL_ROUNDS {
             let mut removed =
-                join_all(retirement.draining.iter().map(|store| steer(Steer::Remove(*store)))).await.into_iter();
+                join_all(retirement.draining.iter().map(|store| administer(Steer::Remove(*store)))).await.into_iter();
             retirement.draining.retain(|_| removed.next().is_some_and(|removed| removed.is_err()));
             if retirement.draining.is_empty() {
                 break;

@@ -15,7 +15,7 @@ use crate::bug::{self, planted};
 use crate::error::BackupError;
 
 /// The beginning of the name of a cluster's directory. Its ID follows.
-pub const DIRECTORY: &str = kontiki_cli::file_kinds::RANGES_FOLDER;
+pub const DIRECTORY: &str = kontiki_cli::file_kinds::RANGES_DIRECTORY;
 
 /// The directory of a cluster.
 #[derive(Clone, Debug)]

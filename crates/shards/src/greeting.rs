@@ -1,5 +1,5 @@
 //! What a store answers on its port for peers to one that has no connection yet: who it is, where the others are, and what it has
-//! seen of their [lives](crate::lives).
+//! seen of their [incarnations](crate::incarnations).
 //!
 //! A store that returns at a new address may have missed that the leader of placement has moved, too. Neither can then dial the
 //! other, and the log, which has the addresses, comes only from that leader. So the store asks those that it still reaches.
@@ -9,7 +9,7 @@ use std::fmt::Write as _;
 use bytes::Bytes;
 
 use crate::api::StoreId;
-use crate::lives::Mark;
+use crate::incarnations::Mark;
 
 const EMPTY: &str = "an empty store\n";
 
@@ -34,8 +34,8 @@ impl Greeting {
             let _ = writeln!(text, "{store} {url}");
         }
         // A release without marks reads these as addresses of store 0, which it never dials.
-        for (store, Mark { life, nonce, step }) in marks {
-            let _ = writeln!(text, "0 {store} {life} {nonce} {step}");
+        for (store, Mark { incarnation, nonce, step }) in marks {
+            let _ = writeln!(text, "0 {store} {incarnation} {nonce} {step}");
         }
         text.into()
     }
@@ -61,7 +61,7 @@ impl Greeting {
 fn mark(numbers: &str) -> Option<(StoreId, Mark)> {
     let mut numbers = numbers.split(' ');
     let mut next = || numbers.next()?.parse().ok();
-    Some((StoreId(next()?), Mark { life: next()?, nonce: next()?, step: next()? }))
+    Some((StoreId(next()?), Mark { incarnation: next()?, nonce: next()?, step: next()? }))
 }
 
 #[cfg(test)]
@@ -70,8 +70,10 @@ mod tests {
 
     #[test]
     fn a_greeting_has_the_documented_text() {
-        let (addresses, marks) =
-            (vec![(StoreId(1), "http://a:1".to_owned())], vec![(StoreId(1), Mark { life: 3, nonce: 4, step: 5 })]);
+        let (addresses, marks) = (
+            vec![(StoreId(1), "http://a:1".to_owned())],
+            vec![(StoreId(1), Mark { incarnation: 3, nonce: 4, step: 5 })],
+        );
         let store = Greeting::Store { cluster: 7, store: StoreId(2), addresses, marks };
         assert_eq!(store.encode(), "store 2 of cluster 7\n1 http://a:1\n0 1 3 4 5\n");
         for greeting in [store, Greeting::Empty] {

@@ -9,17 +9,18 @@
 mod api;
 #[doc(hidden)]
 pub mod backup;
+mod bootstrap;
 mod bug;
 mod client;
 mod clocks;
 mod codec;
 mod command;
 pub mod findings;
-mod founding;
+mod foreign_stores;
 mod greeting;
 #[doc(hidden)]
 pub mod health;
-mod lives;
+mod incarnations;
 mod lock;
 mod machine;
 #[cfg(unix)]
@@ -37,12 +38,11 @@ mod settings;
 mod shared;
 mod storage;
 mod store;
-mod strangers;
 mod upkeep;
 
 pub use api::*;
+pub use bootstrap::{NextStep, Standing};
 pub use client::{Changes, Client, Feed, RawClient, Transaction, TxnError, TxnOptions};
-pub use founding::{NextStep, Standing};
 pub use machine::Machine;
 #[cfg(unix)]
 #[doc(hidden)]

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::api::{RangeId, Span, StoreId, StoreLoad};
 use crate::clocks::{Reading, Report};
-use crate::lives::Mark;
+use crate::incarnations::Mark;
 
 /// A question for the leader.
 #[derive(Clone, Debug, Serialize, Deserialize)]

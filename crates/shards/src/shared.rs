@@ -11,13 +11,13 @@ use tokio::sync::{Notify, watch};
 
 use crate::api::{Error, Hold, Policy, Profile, RangeId, Span, StoreId, StoreInfo};
 use crate::clocks::{Clocks, Time};
-use crate::lives::Lives;
+use crate::foreign_stores::ForeignStores;
+use crate::incarnations::Incarnations;
 use crate::lock::lock;
 use crate::placement::Table;
 use crate::replica::Replica;
 use crate::settings::Settings;
 use crate::storage::{Generation, Storage};
-use crate::strangers::Strangers;
 
 /// What all replicas and requests of a store share.
 pub struct StoreContext {
@@ -63,12 +63,12 @@ pub struct StoreContext {
     /// Notified after the clocks have been compared.
     pub compared: Notify,
     /// Its lock is taken before that of the storage.
-    pub lives: Mutex<Lives>,
-    pub strangers: Strangers,
+    pub incarnations: Mutex<Incarnations>,
+    pub foreign_stores: ForeignStores,
     /// The replicas that cannot be repaired at present.
     pub stopped: Mutex<BTreeSet<RangeId>>,
     /// Notified when a reader has failed.
-    pub found_damage: Notify,
+    pub found_corruption: Notify,
     /// True while the log has no space for another segment.
     pub is_log_full: AtomicBool,
     /// True while a write of the log takes far too long.
@@ -133,7 +133,7 @@ impl StoreContext {
         settings: Settings,
         clock: Arc<dyn Clock>,
         entropy: Arc<dyn Entropy>,
-        (storage, lives): (Storage, Lives),
+        (storage, incarnations): (Storage, Incarnations),
     ) -> StoreContext {
         StoreContext {
             cluster,
@@ -162,10 +162,10 @@ impl StoreContext {
             clocks: Mutex::default(),
             time_wanted: Notify::new(),
             compared: Notify::new(),
-            lives: Mutex::new(lives),
-            strangers: Strangers::default(),
+            incarnations: Mutex::new(incarnations),
+            foreign_stores: ForeignStores::default(),
             stopped: Mutex::default(),
-            found_damage: Notify::new(),
+            found_corruption: Notify::new(),
             is_log_full: AtomicBool::new(false),
             does_log_hang: AtomicBool::new(false),
             has_deleted: AtomicBool::new(false),
@@ -278,7 +278,7 @@ impl StoreContext {
 
     /// The error for rows that cannot be read.
     pub fn fail(&self, Fault(reason): Fault) -> Error {
-        self.found_damage.notify_one();
+        self.found_corruption.notify_one();
         Error::Storage(format!("store {}: {reason}", self.id()))
     }
 

@@ -5,7 +5,7 @@
 //! the first seed, and `--profile` replaces the profile that finds the bug soonest. Bug 0 means no bug: it lists the
 //! seeds that fail anyway.
 //!
-//! `--lessons crates/sim/tests/lessons` replays the lessons in this folder instead, each with the bugs that it names
+//! `--lessons crates/sim/tests/lessons` replays the lessons in this directory instead, each with the bugs that it names
 //! after `# fails with:`. The exit code is 1 if one of them holds all the same.
 
 use std::cell::RefCell;
@@ -45,12 +45,12 @@ fn main() -> ExitCode {
         }
     };
     std::panic::set_hook(Box::new(|info| ASSERTED.set(info.to_string().replace('\n', " "))));
-    if let Some(folder) = &options.lessons {
-        return match replay_all(Path::new(folder)) {
+    if let Some(directory) = &options.lessons {
+        return match replay_all(Path::new(directory)) {
             Ok(true) => ExitCode::SUCCESS,
             Ok(false) => ExitCode::FAILURE,
             Err(error) => {
-                eprintln!("planted: {folder}: {error}");
+                eprintln!("planted: {directory}: {error}");
                 ExitCode::from(2)
             }
         };
@@ -99,9 +99,9 @@ fn hunt(bug: u8, options: &Options) -> bool {
 /// This many characters of the description are printed.
 const SHOWN: usize = 200;
 
-/// Replays the lessons in a folder with the bugs that they name. True if each bug makes its lesson fail.
-fn replay_all(folder: &Path) -> Result<bool, Box<dyn Error>> {
-    let mut files = std::fs::read_dir(folder)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
+/// Replays the lessons in a directory with the bugs that they name. True if each bug makes its lesson fail.
+fn replay_all(directory: &Path) -> Result<bool, Box<dyn Error>> {
+    let mut files = std::fs::read_dir(directory)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
     files.sort();
     println!("| lesson | bug | what was seen |\n|---|---|---|");
     let mut all_fail = true;

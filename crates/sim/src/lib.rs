@@ -49,6 +49,8 @@ mod cluster;
 pub mod etcd;
 mod executor;
 #[cfg(feature = "etcd")]
+mod health;
+#[cfg(feature = "etcd")]
 mod lesson;
 #[cfg(feature = "etcd")]
 mod many;
@@ -81,8 +83,6 @@ mod threads;
 mod trace;
 #[cfg(feature = "etcd")]
 mod variety;
-#[cfg(feature = "etcd")]
-mod verdicts;
 
 pub use clock::MemberClock;
 pub use cluster::{Cluster, Counts, FrameView, LinkView, MemberView};
@@ -111,7 +111,7 @@ pub use trace::{Fingerprint, Journal, Line, Trace};
 pub use variety::VariedSeeds;
 #[cfg(feature = "etcd")]
 #[doc(hidden)]
-pub use {etcd::verdict::try_etcd_verdict, shards::verdict::try_sharded_verdict};
+pub use {etcd::health::try_etcd_health, shards::health::try_sharded_health};
 
 /// Runs the example in the README as a test.
 #[cfg(doctest)]

@@ -19,6 +19,7 @@ pub struct Birth {
     /// The member.
     pub member: NodeId,
     /// The number of the process, counted for each member from one.
+    #[doc(alias = "incarnation")]
     pub life: u64,
     /// The disk of the member, with the data of earlier processes.
     pub disk: Arc<dyn Disk>,
@@ -27,6 +28,7 @@ pub struct Birth {
     /// A source of random numbers.
     pub entropy: Arc<dyn Entropy>,
     /// The initial configuration. Empty for a member that waits until it is added.
+    #[doc(alias("initial members", "bootstrap"))]
     pub founders: Arc<Configuration>,
     /// The identity of the disk.
     pub incarnation: Incarnation,

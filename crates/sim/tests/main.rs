@@ -8,6 +8,7 @@ mod cluster;
 #[path = "../../../testing/effort.rs"]
 mod effort;
 mod etcd;
+mod health;
 mod idle;
 mod lessons;
 mod mistakes;
@@ -17,4 +18,3 @@ mod shrink;
 #[path = "../examples/bank/town.rs"]
 #[allow(dead_code, missing_docs, reason = "the example uses the rest")]
 mod town;
-mod verdicts;

@@ -14,6 +14,6 @@ pub struct BackupFigures {
     pub failures: AtomicU64,
     /// When the oldest change that is not saved yet was made, in milliseconds since 1970.
     pub pending_since_ms: AtomicU64,
-    /// Which of its history's folders has the member's backups, counted from 1. Copies of a cluster have one each.
+    /// Which of its lineage's directories has the member's backups, counted from 1. Copies of a cluster have one each.
     pub branch: AtomicU32,
 }

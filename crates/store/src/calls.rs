@@ -7,7 +7,7 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-use crate::data_dir::{HistoryId, HistoryName};
+use crate::data_dir::{HistoryId, LineageName};
 use crate::digests::Mark;
 use crate::leases::RENEWALS_PER_CALL;
 use crate::membership::ChangeRequest;
@@ -24,8 +24,9 @@ pub enum Call {
     TimeToLive(i64),
     /// Reports a member's digests. The content of the response does not matter.
     Report(Report),
-    /// Tells the name of the history if the member knows one, and asks for the leader's. The response has the same form.
-    History(Option<HistoryName>),
+    /// Tells the name of the lineage if the member knows one, and asks for the leader's. The response has the same
+    /// form.
+    Lineage(Option<LineageName>),
     /// Changes the configuration. The number identifies the change when the request is repeated. The response is a
     /// [`crate::membership::ChangeStatus`].
     Change(u64, ChangeRequest),
@@ -62,7 +63,7 @@ impl Call {
                     out.put_u64_le(mark.digest);
                 }
             }
-            Call::History(name) => {
+            Call::Lineage(name) => {
                 out.put_u8(4);
                 out.put_u64_le(name.map_or(0, |name| name.id.get()));
                 out.put_u64_le(name.map_or(0, |name| name.index));
@@ -95,7 +96,7 @@ impl Call {
                 Some(Call::Report(Report { member: id, marks: bytes.chunks_exact(16).map(mark).collect() }))
             }
             4 if bytes.len() == 8 => {
-                Some(Call::History(HistoryId::new(id).map(|id| HistoryName { index: bytes.get_u64_le(), id })))
+                Some(Call::Lineage(HistoryId::new(id).map(|id| LineageName { index: bytes.get_u64_le(), id })))
             }
             40 | 41 => {
                 let number = bytes.try_get_u64_le().ok()?;
@@ -107,10 +108,10 @@ impl Call {
     }
 }
 
-/// The name in a response to [`Call::History`]. `None` also if the leader has an older version, which responds with
+/// The name in a response to [`Call::Lineage`]. `None` also if the leader has an older version, which responds with
 /// something else.
-pub fn decode_name(bytes: &[u8]) -> Option<HistoryName> {
-    if let Call::History(name) = Call::decode(bytes)? { name } else { None }
+pub fn decode_name(bytes: &[u8]) -> Option<LineageName> {
+    if let Call::Lineage(name) = Call::decode(bytes)? { name } else { None }
 }
 
 #[cfg(test)]
@@ -125,8 +126,8 @@ mod tests {
             Call::KeepAlive(vec![1, 2, i64::MIN]),
             Call::TimeToLive(i64::MAX),
             Call::Report(Report { member: 9, marks }),
-            Call::History(None),
-            Call::History(HistoryId::new(7).map(|id| HistoryName { index: 3, id })),
+            Call::Lineage(None),
+            Call::Lineage(HistoryId::new(7).map(|id| LineageName { index: 3, id })),
             Call::Change(5, ChangeRequest::Remove(7)),
             Call::Change(6, ChangeRequest::Promote(8)),
         ] {

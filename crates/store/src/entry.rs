@@ -8,7 +8,7 @@ use bytes::{Buf, BufMut, Bytes};
 use kontiki_engine::COMMAND;
 use kontiki_kv::{Command, DecodeError, Proposer, Subject};
 
-use crate::{fence, founding};
+use crate::{bootstrap, fence};
 
 /// The one Raft group of a store.
 pub const GROUP: kontiki_raft::GroupId = kontiki_raft::GroupId(1);
@@ -52,7 +52,7 @@ pub(crate) fn encode_entry_in(
 pub fn decode_entry(payload: &Bytes) -> Result<Option<(u64, u64, Command)>, DecodeError> {
     if payload.first() != Some(&COMMAND)
         || payload.len() < HEADER_BYTES
-        || founding::decode_entry(&payload[1..]).is_some()
+        || bootstrap::decode_entry(&payload[1..]).is_some()
         || fence::decode_entry(&payload[1..]).is_some()
     {
         return Ok(None);

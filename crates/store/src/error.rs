@@ -39,6 +39,7 @@ pub enum StartError {
     },
     /// A file is damaged.
     #[error("{path}: {reason}")]
+    #[doc(alias("corrupt", "corruption"))]
     Damaged {
         /// The file.
         path: PathBuf,

@@ -19,12 +19,12 @@
 //! An entry also contains the user who proposed it ([`Store::acting_for`]). Every member checks again, when it applies
 //! the command, whether this user has the permission.
 //!
-//! # The folders
+//! # The directories
 //!
-//! A folder uses only those below it in this table. The files beside them are small definitions that several folders
-//! need.
+//! A directory uses only those below it in this table. The files beside them are small definitions that several
+//! directories need.
 //!
-//! | folder | what it does | read first |
+//! | directory | what it does | read first |
 //! |---|---|---|
 //! | `start` | opens a data directory, or joins a running cluster | `start.rs` |
 //! | `tenants` | further stores in the same members, each a Raft group of a second engine | `mod.rs` |
@@ -44,6 +44,7 @@
 
 mod auth;
 mod backups;
+mod bootstrap;
 mod bug;
 mod calls;
 mod catalog;
@@ -51,9 +52,9 @@ mod current_reader;
 mod data_dir;
 mod digests;
 mod entry;
+mod environment;
 mod error;
 mod fence;
-mod founding;
 mod inspect;
 mod leases;
 mod link;
@@ -68,7 +69,6 @@ mod snapshot_file;
 mod start;
 mod status;
 mod store;
-mod surroundings;
 #[doc(hidden)]
 pub mod tenants;
 #[cfg(test)]
@@ -80,6 +80,7 @@ pub use auth::{AuthOptions, TokenText, VERIFY_ONLY};
 pub use backups::BackupFigures;
 pub use data_dir::{HistoryId, member_id, prepare_directory};
 pub use entry::{GROUP, decode_entry};
+pub use environment::{Peers, Surroundings, Work};
 pub use error::{StartError, StopReason, StoreError};
 pub use inspect::{
     CheckReport, CheckStep, DumpRecord, DumpValue, Finding, InspectError, KeyFilter, LogFigures, LogFilter, Severity,
@@ -104,7 +105,6 @@ pub use snapshot_file::{
 pub use start::{MemberParts, Opened, open};
 pub use status::{Conflict, HISTORY_CONFLICT, HistogramSnapshot, Leadership, PeerStatistics, Statistics, Status};
 pub use store::{Caller, ChangeAuth, DowngradeAction, FEATURE_LEVEL, LeaseTimeToLive, MemberChanged, Store};
-pub use surroundings::{Peers, Surroundings, Work};
 pub use watch::{SharedEvent, WatchBacklog, WatchBounds, WatchCreate, WatchKind, WatchResponse, WatchStream};
 
 /// Compiles the example in the README.

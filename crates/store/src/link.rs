@@ -16,7 +16,7 @@ use tokio::sync::{Semaphore, oneshot, watch};
 use crate::auth::{AuthOptions, TokenClock};
 use crate::backups::BackupFigures;
 use crate::current_reader::CurrentReader;
-use crate::data_dir::HistoryName;
+use crate::data_dir::LineageName;
 use crate::error::{StopReason, StoreError};
 use crate::leases::Renewals;
 use crate::membership::ChangeRequests;
@@ -59,7 +59,7 @@ pub struct WaitingReads {
     pub stopped: bool,
 }
 
-/// How a member learns of another history.
+/// How a member learns of another lineage.
 #[derive(Clone, Copy, Debug)]
 pub enum ConflictSource {
     /// From the members of its configuration.
@@ -105,7 +105,7 @@ pub struct Link {
     /// True if the state could not be read at the start, and is not complete again. Readers see an empty or partial
     /// state.
     pub stateless: AtomicBool,
-    /// What is known of other histories, from each [`ConflictSource`].
+    /// What is known of other lineages, from each [`ConflictSource`].
     conflicts: Mutex<[Option<Conflict>; 4]>,
     /// [`Conflict::isolated`], for every call.
     pub isolated: AtomicBool,
@@ -113,7 +113,7 @@ pub struct Link {
     pub accused: AtomicBool,
     /// Knows whether the data directory is still in its place. A simulated member has none.
     pub files: OnceLock<DirectoryWatch>,
-    history_name: Mutex<Option<HistoryName>>,
+    lineage_name: Mutex<Option<LineageName>>,
     /// A client waits until everything up to this revision that was compacted is also gone from the file.
     pub sweep_wanted: AtomicI64,
     /// If the pauses of a checkpoint are limited: how long they may be for each MiB that it saves.
@@ -166,7 +166,7 @@ impl Link {
         lock(&self.conflicts).iter().flatten().min_by_key(|conflict| !conflict.isolated).cloned()
     }
 
-    /// Records what a source knows of another history, and returns its former record.
+    /// Records what a source knows of another lineage, and returns its former record.
     pub fn set_conflict(&self, source: ConflictSource, conflict: Option<Conflict>) -> Option<Conflict> {
         let mut conflicts = lock(&self.conflicts);
         let former = std::mem::replace(&mut conflicts[source as usize], conflict);
@@ -199,7 +199,7 @@ impl Link {
             isolated: AtomicBool::new(false),
             accused: AtomicBool::new(false),
             files: OnceLock::new(),
-            history_name: Mutex::default(),
+            lineage_name: Mutex::default(),
             sweep_wanted: AtomicI64::new(0),
             rests_per_mib: OnceLock::new(),
             awaiting_checkpoint: AtomicUsize::new(0),
@@ -229,14 +229,14 @@ impl Link {
         self.auth_enabled.store(self.reader().auth_status().0, Relaxed);
     }
 
-    /// The name of the history, if it is known.
-    pub fn history_name(&self) -> Option<HistoryName> {
-        *lock(&self.history_name)
+    /// The name of the lineage, if it is known.
+    pub fn lineage_name(&self) -> Option<LineageName> {
+        *lock(&self.lineage_name)
     }
 
-    /// Takes a name for the history, unless an earlier one is known.
-    pub fn hear_history_name(&self, heard: Option<HistoryName>) {
-        let mut name = lock(&self.history_name);
+    /// Takes a name for the lineage, unless an earlier one is known.
+    pub fn hear_lineage_name(&self, heard: Option<LineageName>) {
+        let mut name = lock(&self.lineage_name);
         *name = name.iter().copied().chain(heard).min();
     }
 

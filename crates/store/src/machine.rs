@@ -35,7 +35,7 @@ use crate::leases::{LeaseAnswer, LeaseClock};
 use crate::link::Link;
 use crate::status::{Counters, Leadership};
 use crate::watch::WatchBacklog;
-use crate::{bug, founding};
+use crate::{bootstrap, bug};
 
 /// About how many bytes of the state file one step of the scrub reads.
 const SCRUB_BYTES: u64 = 1 << 20;
@@ -120,7 +120,7 @@ pub(crate) fn meta_of(kv: &Kv) -> Result<SnapshotMeta, MachineError> {
     if opaque.is_empty() {
         return Ok(SnapshotMeta { position, configuration: Arc::default() });
     }
-    let (configuration, _) = founding::decode_checkpoint(&opaque).ok_or_else(|| {
+    let (configuration, _) = bootstrap::decode_checkpoint(&opaque).ok_or_else(|| {
         failure("the cluster membership stored in the checkpoint is malformed; restore this member's data directory")
     })?;
     Ok(SnapshotMeta { position, configuration: Arc::new(configuration) })
@@ -204,7 +204,7 @@ impl StoreMachine {
 
     /// Takes the founders and the fence from the last checkpoint, when the state is that checkpoint.
     fn read_checkpoint_metadata(&mut self) {
-        self.founders = founding::decode_checkpoint(&self.kv.opaque()).and_then(|(_, founders)| founders);
+        self.founders = bootstrap::decode_checkpoint(&self.kv.opaque()).and_then(|(_, founders)| founders);
         self.publish_founders();
         (_, self.fence) = fence::split_checkpoint(&self.kv.opaque());
         self.publish_fence();
@@ -283,7 +283,7 @@ impl StateMachine for StoreMachine {
         configuration: &Arc<Configuration>,
         log: InLog<'_>,
     ) -> Option<CheckpointJob<Done>> {
-        let opaque = founding::encode_checkpoint(configuration, self.founders.as_deref());
+        let opaque = bootstrap::encode_checkpoint(configuration, self.founders.as_deref());
         let opaque = fence::append_to_checkpoint(opaque, self.fence);
         let meta = SnapshotMeta { position: at, configuration: Arc::clone(configuration) };
         if self.link.shrink_wanted.swap(false, Relaxed) {
@@ -498,7 +498,7 @@ impl StateMachine for StoreMachine {
 
     fn accepts(&self, command: &Bytes) -> bool {
         Proposal::read(command.clone()).is_ok()
-            || founding::decode_entry(command).is_some()
+            || bootstrap::decode_entry(command).is_some()
             || fence::decode_entry(command).is_some()
     }
 
@@ -546,9 +546,9 @@ impl StateMachine for StoreMachine {
                 self.corruption.reported(report.member, report.marks);
                 LeaseAnswer::NONE.encode()
             }
-            Some(Call::History(name)) => {
-                self.link.hear_history_name(name);
-                Call::History(self.link.history_name()).encode()
+            Some(Call::Lineage(name)) => {
+                self.link.hear_lineage_name(name);
+                Call::Lineage(self.link.lineage_name()).encode()
             }
             None => LeaseAnswer { ttl: -1, granted_ttl: 0 }.encode(),
         }

@@ -160,6 +160,7 @@ pub struct Tuning {
     pub watch: WatchBounds,
     /// The cluster's first configuration, if it does not contain all of `--initial-cluster`. The other members wait to
     /// be added.
+    #[doc(alias("initial members", "bootstrap"))]
     pub founders: Option<Arc<Configuration>>,
     /// Computes a member's ID from its name. By default the ID depends on its peer URLs.
     pub numbered: Option<fn(&str) -> u64>,

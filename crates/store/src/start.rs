@@ -15,8 +15,9 @@ use kontiki_world::{DirectoryLock, Disk, RealDisk};
 use tokio::sync::watch;
 
 use crate::auth;
-use crate::data_dir::{self, HistoryFile, Identity, Places, StateDir, log_identity};
+use crate::data_dir::{self, Identity, LineageFile, Paths, StateDir, log_identity};
 use crate::entry::GROUP;
+use crate::environment::{Dialing, Peers, Surroundings};
 use crate::error::{StartError, StopReason};
 use crate::link::Link;
 use crate::machine::{Discard, MachineOptions, StoreMachine};
@@ -24,7 +25,6 @@ use crate::membership::{MemberList, addresses};
 use crate::options::Options;
 use crate::status::FILES_GONE;
 use crate::store::{Parts, Running, SpaceWaits, Store};
-use crate::surroundings::{Dialing, Peers, Surroundings};
 use crate::upkeep::{self, Task};
 use crate::watch::Hub;
 
@@ -75,14 +75,14 @@ impl Store {
     }
 
     async fn open_and_start(options: Options, local_address: Option<IpAddr>) -> Result<Store, StartError> {
-        let surroundings = Surroundings::real();
-        data_dir::check(&options.data_dir, &Places::of(&options))?;
+        let environment = Surroundings::real();
+        data_dir::check(&options.data_dir, &Paths::of(&options))?;
         let dialing = Dialing { connector: options.peer_connector.clone(), local_address };
         let joined = join(&options, &dialing).await?;
         // This reads files and may replay a log, so it must not block a thread that serves connections.
         let opened = tokio::task::spawn_blocking(move || {
-            Places::of(&options).make_private(&options.data_dir)?;
-            let opened = open_as(options, joined, surroundings)?;
+            Paths::of(&options).make_private(&options.data_dir)?;
+            let opened = open_as(options, joined, environment)?;
             data_dir::make_familiar(&opened.options);
             Ok::<Opened, StartError>(opened)
         });
@@ -99,13 +99,13 @@ pub struct Opened {
     options: Options,
     auth: auth::Settings,
     identity: Identity,
-    history: HistoryFile,
+    lineage: LineageFile,
     boot: u64,
     lock: Arc<DirectoryLock>,
     marker: Option<StartedMarker>,
     engine: Engine<StoreMachine>,
     link: Arc<Link>,
-    surroundings: Surroundings,
+    environment: Surroundings,
     waits: SpaceWaits,
 }
 
@@ -148,15 +148,15 @@ async fn join(options: &Options, dialing: &Dialing) -> Result<Option<Joined>, St
     if options.new_cluster || options.force_new_cluster {
         return Ok(None);
     }
-    let places = Places::of(options);
+    let paths = Paths::of(options);
     let exists = |path: &Path| {
         let io = |source| StartError::Io { action: "access", path: path.to_owned(), source };
         RealDisk.exists(path).map_err(io)
     };
-    if !exists(&places.identity)? {
+    if !exists(&paths.identity)? {
         return join::join(options, dialing, JOIN_TIMEOUT).await.map(Some);
     }
-    if exists(&places.started)? || Identity::read(&RealDisk, &places.identity)?.is_none_or(|found| found.joined) {
+    if exists(&paths.started)? || Identity::read(&RealDisk, &paths.identity)?.is_none_or(|found| found.joined) {
         return Ok(None);
     }
     // An earlier start was meant to found a cluster and has not succeeded. Perhaps the state was "new" by mistake.
@@ -167,33 +167,33 @@ async fn join(options: &Options, dialing: &Dialing) -> Result<Option<Joined>, St
 ///
 /// # Errors
 /// As for [`Store::start`].
-pub fn open(options: Options, surroundings: Surroundings) -> Result<Opened, StartError> {
-    open_as(options, None, surroundings)
+pub fn open(options: Options, environment: Surroundings) -> Result<Opened, StartError> {
+    open_as(options, None, environment)
 }
 
-fn open_as(mut options: Options, joined: Option<Joined>, mut surroundings: Surroundings) -> Result<Opened, StartError> {
-    let Surroundings { disk, entropy, .. } = &surroundings;
-    let auth = auth::Settings::new(&options.auth, &surroundings)?;
-    let places = Places::of(&options);
+fn open_as(mut options: Options, joined: Option<Joined>, mut environment: Surroundings) -> Result<Opened, StartError> {
+    let Surroundings { disk, entropy, .. } = &environment;
+    let auth = auth::Settings::new(&options.auth, &environment)?;
+    let paths = Paths::of(&options);
     let io = |action, path: &Path| {
         let path = path.to_owned();
         move |source| StartError::Io { action, path, source }
     };
-    if !disk.exists(&places.identity).map_err(io("access", &places.identity))? {
+    if !disk.exists(&paths.identity).map_err(io("access", &paths.identity))? {
         if options.force_new_cluster {
             return Err(force::nothing_to_force(&options));
         }
         claim::first(disk, &options, joined.as_ref(), &**entropy)?; // fails before anything is created
     }
-    disk.create_dir_all(&places.member).map_err(io("create", &places.member))?;
-    let lock = Arc::new(data_dir::lock(&**disk, &options.data_dir, &places.member)?);
-    surroundings.disk = lock.fence(surroundings.disk);
-    let Surroundings { disk, clock, entropy, aside, .. } = &surroundings;
-    options.force_new_cluster = force::is_wanted(&**disk, &options, &places)?;
-    let mut identity = claim::identify(disk, &options, &places, &lock, joined.as_ref(), &**entropy)?;
-    disk.create_dir_all(&places.log).map_err(io("create", &places.log))?;
+    disk.create_dir_all(&paths.member).map_err(io("create", &paths.member))?;
+    let lock = Arc::new(data_dir::lock(&**disk, &options.data_dir, &paths.member)?);
+    environment.disk = lock.fence(environment.disk);
+    let Surroundings { disk, clock, entropy, aside, .. } = &environment;
+    options.force_new_cluster = force::is_wanted(&**disk, &options, &paths)?;
+    let mut identity = claim::identify(disk, &options, &paths, &lock, joined.as_ref(), &**entropy)?;
+    disk.create_dir_all(&paths.log).map_err(io("create", &paths.log))?;
     let log_options = options.tuning.log;
-    let (log, mut recovered) = Log::open(disk.clone(), &places.log, log_identity(&identity), log_options)?;
+    let (log, mut recovered) = Log::open(disk.clone(), &paths.log, log_identity(&identity), log_options)?;
     for finding in log.findings() {
         match finding {
             Finding::Cut { .. } => tracing::info!(
@@ -210,25 +210,25 @@ fn open_as(mut options: Options, joined: Option<Joined>, mut surroundings: Surro
         force::warn_of_force(&identity);
     }
     identity.logged_urls = logged_urls::logged_urls(&log);
-    let marker = claim::check_log(disk, &places, recovered.is_empty(), &lock)?;
-    let state = StateDir::open(disk.clone(), &places.state, lock.clone()).map_err(io("open", &places.state))?;
-    let state = state.beside_log(&places.log);
+    let marker = claim::check_log(disk, &paths, recovered.is_empty(), &lock)?;
+    let state = StateDir::open(disk.clone(), &paths.state, lock.clone()).map_err(io("open", &paths.state))?;
+    let state = state.beside_log(&paths.log);
     let waits = SpaceWaits(state.clone());
     let aside = aside.clone();
     let discard: Discard = Box::new(move |retired| aside(Box::new(move || drop(retired))));
-    let mut history = HistoryFile::read(&**disk, &places).map_err(io("read", &places.history))?;
-    let (machine, link, boot) = open_state(state, &options, &identity, history.origin, discard, &surroundings)?;
-    claim::check_state(&places, &machine.checkpointed(), link.reader().revision(), &log)?;
+    let mut lineage = LineageFile::read(&**disk, &paths).map_err(io("read", &paths.history))?;
+    let (machine, link, boot) = open_state(state, &options, &identity, lineage.origin, discard, &environment)?;
+    claim::check_state(&paths, &machine.checkpointed(), link.reader().revision(), &log)?;
     if !recovered.is_empty() {
-        claim::check_owner(&places, &identity, &machine.checkpointed(), &log)?;
+        claim::check_owner(&paths, &identity, &machine.checkpointed(), &log)?;
     }
     if options.force_new_cluster && link.configuration.borrow().members() != [NodeId(identity.member_id)] {
-        former_peers::record(&**disk, &places, &identity, &link).map_err(io("write", &places.former_peers))?;
-        force::begin_history(&surroundings, &places, &mut identity, &mut history)?;
+        former_peers::record(&**disk, &paths, &identity, &link).map_err(io("write", &paths.former_peers))?;
+        force::begin_lineage(&environment, &paths, &mut identity, &mut lineage)?;
     }
-    link.hear_history_name(history.name);
+    link.hear_lineage_name(lineage.name);
     let mut engine = Engine::new(NodeId(identity.member_id), log, options.engine_settings(), clock.now());
-    engine.remember_forks(disk.clone(), &places.member).map_err(io("read the fork records in", &places.member))?;
+    engine.remember_forks(disk.clone(), &paths.member).map_err(io("read the fork records in", &paths.member))?;
     let start = GroupStart {
         group: GROUP,
         configuration: founders(&options, &identity),
@@ -239,9 +239,9 @@ fn open_as(mut options: Options, joined: Option<Joined>, mut surroundings: Surro
     engine.add_group(start, recovered.remove(&GROUP), machine)?;
     if options.given.name && options.name != identity.name {
         identity.take_name(&options, &member_list(&engine, &link, &identity, &options)?)?;
-        claim::rename(disk, &places, &identity);
+        claim::rename(disk, &paths, &identity);
     }
-    Ok(Opened { options, auth, identity, history, boot, lock, marker, engine, link, surroundings, waits })
+    Ok(Opened { options, auth, identity, lineage, boot, lock, marker, engine, link, environment, waits })
 }
 
 /// The members, by everything that is known before the start.
@@ -262,9 +262,9 @@ fn open_state(
     identity: &Identity,
     origin: u64,
     discard: Discard,
-    surroundings: &Surroundings,
+    environment: &Surroundings,
 ) -> Result<(StoreMachine, Arc<Link>, u64), StartError> {
-    let Surroundings { clock, entropy, .. } = surroundings;
+    let Surroundings { clock, entropy, .. } = environment;
     let io = |source| StartError::Io { action: "open", path: state.current(), source };
     let kv_options = KvOptions { salt: entropy.draw(), ..options.tuning.kv };
     let opened = Kv::open_beside(state.kept(), state.open_current().map_err(io)?, kv_options);
@@ -314,7 +314,7 @@ impl Opened {
     /// Assembles the parts of the store, with the connections to the others.
     #[must_use]
     pub fn assemble(self, peers: Arc<dyn Peers>, inbox: Arc<Inbox<StoreMachine>>) -> MemberParts {
-        let Opened { options, auth, identity, lock, marker, mut engine, link, surroundings, waits, .. } = self;
+        let Opened { options, auth, identity, lock, marker, mut engine, link, environment, waits, .. } = self;
         let timings = Arc::new(Timings::default());
         let parts = Parts {
             data_dir: options.data_dir.clone(),
@@ -334,7 +334,7 @@ impl Opened {
             running: Mutex::new(None),
             auth,
             identity,
-            surroundings,
+            environment,
         };
         let store = Store::of(Arc::new(parts));
         let mut tasks = upkeep::tasks(&store, options.upkeep, options.advertise_client_urls);
@@ -344,19 +344,19 @@ impl Opened {
         MemberParts { engine, inbox, store, tasks, timings, waits, lock }
     }
 
-    /// The same, with the tasks that name the member's history and complete a forced recovery. Backups depend on them.
+    /// The same, with the tasks that name the member's lineage and complete a forced recovery. Backups depend on them.
     #[doc(hidden)]
     #[must_use]
-    pub fn assemble_with_history(self, peers: Arc<dyn Peers>, inbox: Arc<Inbox<StoreMachine>>) -> MemberParts {
-        let history = self.history;
-        let places = Places::of(&self.options);
+    pub fn assemble_with_lineage(self, peers: Arc<dyn Peers>, inbox: Arc<Inbox<StoreMachine>>) -> MemberParts {
+        let lineage = self.lineage;
+        let paths = Paths::of(&self.options);
         let is_forced = self.options.force_new_cluster;
         let mut parts = self.assemble(peers, inbox);
         let MemberParts { store, tasks, lock, .. } = &mut parts;
         if is_forced {
-            tasks.push(Box::pin(force::record_when_done(store.clone(), places.clone(), lock.clone())));
+            tasks.push(Box::pin(force::record_when_done(store.clone(), paths.clone(), lock.clone())));
         }
-        tasks.push(Box::pin(upkeep::naming::name_history(store.clone(), history, places, lock.clone())));
+        tasks.push(Box::pin(upkeep::naming::name_lineage(store.clone(), lineage, paths, lock.clone())));
         parts
     }
 
@@ -368,30 +368,30 @@ impl Opened {
         let template = tenants::Template::of(&self.options);
         let removed = StopReason::Removed { member: self.identity.member_id, dir: self.options.data_dir.clone() };
         let (stopped, clock, data_dir) =
-            (self.link.clone(), self.surroundings.clock.clone(), self.options.data_dir.clone());
+            (self.link.clone(), self.environment.clock.clone(), self.options.data_dir.clone());
         let flags = FirstFlags::of(&self.options);
         let founders = self.other_founders();
         let has_listed_others = self.options.given.initial_cluster && self.options.initial_cluster.len() > 1;
-        let places = Places::of(&self.options);
-        let parts = self.assemble_with_history(transport.clone(), inbox);
+        let paths = Paths::of(&self.options);
+        let parts = self.assemble_with_lineage(transport.clone(), inbox);
         let MemberParts { engine, inbox, store, mut tasks, timings, waits, lock } = parts;
         tasks.push(tenants::attach(&store, template, transport.clone(), router, lock.clone()));
-        let former = former_peers::read(&*store.0.surroundings.disk, &places);
+        let former = former_peers::read(&*store.0.environment.disk, &paths);
         if !former.is_empty() {
             tasks.push(Box::pin(former_peers::watch(
                 store.clone(),
                 former,
                 dialing.clone(),
-                places.clone(),
+                paths.clone(),
                 lock.clone(),
             )));
         }
-        let files = lock.watch(vec![places.identity.clone(), places.log.clone()], FILES_GONE);
+        let files = lock.watch(vec![paths.identity.clone(), paths.log.clone()], FILES_GONE);
         let files =
             files.map_err(|source| StartError::Io { action: "start threads for", path: data_dir.clone(), source })?;
         stopped.files.get_or_init(|| files);
-        tasks.push(Box::pin(upkeep::strangers::follow(store.clone(), transport.strangers(), has_listed_others)));
-        tasks.push(Box::pin(upkeep::strangers::appeal(store.clone(), verdicts, removed)));
+        tasks.push(Box::pin(upkeep::foreign_members::follow(store.clone(), transport.strangers(), has_listed_others)));
+        tasks.push(Box::pin(upkeep::foreign_members::appeal(store.clone(), verdicts, removed)));
         tasks.push(Box::pin(flags.tell_ignored(store.clone())));
         tasks.push(Box::pin(etcd_probe::yield_to_etcd(store.clone(), founders, dialing)));
         let told = Arc::downgrade(&store.0); // weak, because the store holds the transport

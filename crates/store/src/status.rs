@@ -46,6 +46,7 @@ pub struct Status {
 }
 
 /// Begins the entry of [`Status::errors`] about members of another history, so that programs can find it.
+#[doc(alias = "split brain")]
 pub const HISTORY_CONFLICT: &str = "HISTORY CONFLICT";
 
 /// The entry of [`Status::errors`] about a data directory that was deleted, moved or replaced.
@@ -88,7 +89,7 @@ pub struct Counters {
     pub(crate) leases_expired: AtomicU64,
     pub(crate) snapshots_sent: AtomicU64,
     pub(crate) snapshots_installed: AtomicU64,
-    pub(crate) mending: AtomicBool,
+    pub(crate) repairing: AtomicBool,
     pub(crate) mended: AtomicU64,
 }
 
@@ -103,7 +104,7 @@ impl Counters {
         self.applied.store(progress.applied.0, Relaxed);
         self.low_space.store(progress.low_space, Relaxed);
         self.disk_stalled.store(progress.disk_stalled, Relaxed);
-        self.mending.store(progress.mending, Relaxed);
+        self.repairing.store(progress.mending, Relaxed);
     }
 }
 

@@ -19,13 +19,13 @@ use crate::auth::Settings;
 use crate::calls::Call;
 use crate::data_dir::{Identity, StateDir};
 use crate::entry::{HEADER_BYTES, encode_entry_in};
+use crate::environment::{Peers, Surroundings};
 use crate::error::{StopReason, StoreError};
 use crate::link::{Applied, Link, Waiter};
 use crate::machine::StoreMachine;
 use crate::mailbox::{Mailbox, Request};
 use crate::options::MembershipOptions;
 use crate::status::Leadership;
-use crate::surroundings::{Peers, Surroundings};
 use crate::watch::{OnError, WatchStream};
 
 mod auth;
@@ -62,7 +62,7 @@ pub(crate) struct Parts {
     pub engine: Option<(Orders<StoreMachine>, Arc<Inbox<StoreMachine>>)>,
     /// The other tenants, if this is the default one and runs in a real process.
     pub tenancy: OnceLock<Arc<dyn Tenancy>>,
-    pub surroundings: Surroundings,
+    pub environment: Surroundings,
     pub peers: Arc<dyn Peers>,
     pub timings: Arc<Timings>,
     pub election_timeout: Duration,
@@ -96,17 +96,17 @@ impl Parts {
 
     /// The time since an arbitrary moment.
     pub fn now(&self) -> Duration {
-        self.surroundings.clock.now()
+        self.environment.clock.now()
     }
 
     /// Sleeps for this time.
     pub async fn sleep(&self, time: Duration) {
-        self.surroundings.clock.sleep_until(self.now() + time).await;
+        self.environment.clock.sleep_until(self.now() + time).await;
     }
 
     /// Waits for a future, but not for longer than `timeout`.
     pub async fn within<F: Future>(&self, timeout: Duration, future: F) -> Option<F::Output> {
-        before(&*self.surroundings.clock, self.now() + timeout, future).await
+        before(&*self.environment.clock, self.now() + timeout, future).await
     }
 }
 
@@ -327,7 +327,7 @@ impl Store {
     pub fn watch_stream(&self) -> WatchStream {
         let (parts, store) = (&self.0, self.clone());
         let failed = OnError(Arc::new(move |error| store.read_failed(error)));
-        parts.link.watch_stream(parts.surroundings.clock.clone(), parts.progress_interval, failed)
+        parts.link.watch_stream(parts.environment.clock.clone(), parts.progress_interval, failed)
     }
 
     /// The current leader, and every change of it.
@@ -372,7 +372,7 @@ impl Store {
             tenancy.stop().await;
         }
         if parts.link.leadership.borrow().is_leader && parts.peers.statistics().values().any(|peer| peer.connected) {
-            kontiki_engine::hand_over(orders, inbox, &*parts.surroundings.clock, parts.election_timeout).await;
+            kontiki_engine::hand_over(orders, inbox, &*parts.environment.clock, parts.election_timeout).await;
         }
         self.last_checkpoint().await;
         inbox.close();

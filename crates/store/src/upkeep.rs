@@ -12,11 +12,11 @@ pub(crate) mod alarms;
 mod compactor;
 mod configuration;
 mod connections;
+pub(crate) mod foreign_members;
 pub(crate) mod naming;
 mod publishing;
 mod removal;
 mod renewals;
-pub(crate) mod strangers;
 
 /// A task, to be run as long as the store lives.
 pub type Task = Pin<Box<dyn Future<Output = ()> + Send>>;

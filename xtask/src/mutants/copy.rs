@@ -13,7 +13,7 @@ use super::weave::weave;
 /// The profile of all builds: quick programs with assertions.
 pub const PROFILE: &str = "sim";
 
-/// The folder of the package that runs the simulator.
+/// The directory of the package that runs the simulator.
 pub const SIMULATOR: &str = "mutant-sim";
 
 /// Two packages that only the copy has: the function that switches changes on, and the simulator as a program. Without a
@@ -39,7 +39,7 @@ const ALLOWED: &str = "arithmetic_overflow = \"allow\"\nunconditional_panic = \"
 
 /// The copy.
 pub struct Copy {
-    pub folder: PathBuf,
+    pub directory: PathBuf,
     pub target: PathBuf,
 }
 
@@ -47,8 +47,8 @@ impl Copy {
     /// Copies the workspace with these changes, and takes out of the list those that do not compile.
     pub fn make(workspace: &Path, mutants: &mut Vec<Mutant>) -> Result<Copy, String> {
         let target = std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| workspace.join("target"), PathBuf::from);
-        let folder = target.join("mutants/source");
-        let copy = Copy { folder, target: target.join("mutants/target") };
+        let directory = target.join("mutants/source");
+        let copy = Copy { directory, target: target.join("mutants/target") };
         let changed: BTreeSet<PathBuf> =
             mutants.iter().flat_map(|mutant| [mutant.file.clone(), manifest(mutant)]).collect();
         copy.take_files(workspace, &changed)?;
@@ -99,9 +99,9 @@ impl Copy {
     }
 
     /// Deletes files of an earlier copy that the workspace no longer has.
-    fn drop_others(&self, folder: &Path, names: &BTreeSet<&Path>) -> Result<(), String> {
-        for entry in std::fs::read_dir(self.folder.join(folder)).into_iter().flatten().flatten() {
-            let name = folder.join(entry.file_name());
+    fn drop_others(&self, directory: &Path, names: &BTreeSet<&Path>) -> Result<(), String> {
+        for entry in std::fs::read_dir(self.directory.join(directory)).into_iter().flatten().flatten() {
+            let name = directory.join(entry.file_name());
             if entry.path().is_dir() {
                 self.drop_others(&name, names)?;
             } else if !names.contains(name.as_path()) {
@@ -112,7 +112,7 @@ impl Copy {
     }
 
     fn write(&self, name: &Path, content: &[u8]) -> Result<(), String> {
-        let path = self.folder.join(name);
+        let path = self.directory.join(name);
         if std::fs::read(&path).is_ok_and(|found| found == content) {
             return Ok(());
         }
@@ -146,7 +146,7 @@ impl Copy {
     /// A cargo command in the copy.
     pub fn cargo(&self, subcommand: &str) -> Command {
         let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-        cargo.current_dir(&self.folder).env("CARGO_TARGET_DIR", &self.target).env("CARGO_INCREMENTAL", "1");
+        cargo.current_dir(&self.directory).env("CARGO_TARGET_DIR", &self.target).env("CARGO_INCREMENTAL", "1");
         cargo.args([subcommand, "--profile", PROFILE, "--message-format=json"]).stderr(Stdio::null());
         cargo
     }
@@ -187,7 +187,7 @@ impl Copy {
 
 /// The manifest of the package that a change is in.
 fn manifest(mutant: &Mutant) -> PathBuf {
-    Path::new("crates").join(&mutant.folder).join("Cargo.toml")
+    Path::new("crates").join(&mutant.directory).join("Cargo.toml")
 }
 
 /// The bytes that belong to each change, by file.

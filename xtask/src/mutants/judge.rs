@@ -60,7 +60,7 @@ pub struct Judge {
     asks_others: bool,
     /// The time for one change. Trials that would not end within it are left out.
     limit: Duration,
-    /// The folder for the output of the trials that noticed something.
+    /// The directory for the output of the trials that noticed something.
     reports: PathBuf,
 }
 
@@ -77,8 +77,8 @@ impl Judge {
     /// The trials that run the changed code. The others would do the same as without the change.
     fn reaching(&self, mutant: &Mutant) -> impl Iterator<Item = (Witness, &Trial)> {
         let reaching = self.trials.iter().filter(|trial| trial.baseline.reached.binary_search(&mutant.number).is_ok());
-        reaching.filter_map(|trial| match &trial.folder {
-            Some(folder) if *folder == mutant.folder => Some((Witness::OwnTests, trial)),
+        reaching.filter_map(|trial| match &trial.directory {
+            Some(directory) if *directory == mutant.directory => Some((Witness::OwnTests, trial)),
             Some(_) => self.asks_others.then_some((Witness::OtherTests, trial)),
             None => Some((Witness::Simulator, trial)),
         })
@@ -107,7 +107,7 @@ impl Judge {
             let Some(outcome) = confirmed_failure(run, patience)? else { continue };
             let report = self.reports.join(mutant.number.to_string());
             std::fs::write(&report, outcome.output).map_err(|error| format!("{}: {error}", report.display()))?;
-            let who = trial.folder.as_deref().unwrap_or("the simulator");
+            let who = trial.directory.as_deref().unwrap_or("the simulator");
             let hangs = if outcome.ending == Ending::Hang { ", which hangs" } else { "" };
             return Ok(Verdict::Noticed { by: *by, how: format!("{who}: {}{hangs}", trial.name) });
         }

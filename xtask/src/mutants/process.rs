@@ -30,7 +30,7 @@ pub struct Call {
     pub program: PathBuf,
     pub arguments: Vec<String>,
     /// Where cargo would run it.
-    pub folder: PathBuf,
+    pub directory: PathBuf,
 }
 
 /// How a program ended.
@@ -59,8 +59,8 @@ impl Call {
         let failed = |error: std::io::Error| format!("{} in {}: {error}", self.program.display(), scratch.display());
         std::fs::create_dir(&scratch).map_err(failed)?;
         let mut command = Command::new("sh");
-        command.args(["-c", SHELL, "sh"]).arg(&self.program).args(&self.arguments).current_dir(&self.folder);
-        command.envs(SETTINGS).env("CARGO_MANIFEST_DIR", &self.folder).env("TMPDIR", &scratch).env(name, value);
+        command.args(["-c", SHELL, "sh"]).arg(&self.program).args(&self.arguments).current_dir(&self.directory);
+        command.envs(SETTINGS).env("CARGO_MANIFEST_DIR", &self.directory).env("TMPDIR", &scratch).env(name, value);
         let outcome = watch(&mut command, &scratch.join("output"), patience);
         let _ = std::fs::remove_dir_all(&scratch); // what cannot be removed does not change the outcome
         outcome.map_err(failed)
@@ -68,7 +68,7 @@ impl Call {
 
     /// The lines that the program prints without any change.
     pub fn lines(&self) -> Result<Vec<String>, String> {
-        let output = Command::new(&self.program).args(&self.arguments).current_dir(&self.folder).output();
+        let output = Command::new(&self.program).args(&self.arguments).current_dir(&self.directory).output();
         let output = output.map_err(|error| format!("{}: {error}", self.program.display()))?;
         if !output.status.success() {
             return Err(format!("{}: {}", self.program.display(), String::from_utf8_lossy(&output.stderr)));

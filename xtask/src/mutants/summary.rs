@@ -10,7 +10,7 @@ const COLUMNS: [&str; 5] = ["own tests", "other tests", "simulator", "harmless",
 /// A table with a row for each crate, and a line with the sums.
 pub fn summary<'v>(verdicts: impl Iterator<Item = (&'v str, &'v Verdict)>) -> String {
     let (mut rows, mut all) = (BTreeMap::<&str, [usize; 5]>::new(), [0; 5]);
-    for (folder, verdict) in verdicts {
+    for (directory, verdict) in verdicts {
         let column = match verdict {
             Verdict::Noticed { by: Witness::OwnTests, .. } => 0,
             Verdict::Noticed { by: Witness::OtherTests, .. } => 1,
@@ -18,7 +18,7 @@ pub fn summary<'v>(verdicts: impl Iterator<Item = (&'v str, &'v Verdict)>) -> St
             Verdict::Harmless(_) => 3,
             Verdict::Unnoticed { .. } => 4,
         };
-        rows.entry(folder).or_default()[column] += 1;
+        rows.entry(directory).or_default()[column] += 1;
         all[column] += 1;
     }
     let mut text = format!("{:10}{}\n", "", COLUMNS.map(|name| format!("{name:>13}")).concat());

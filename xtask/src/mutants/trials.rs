@@ -28,8 +28,8 @@ const BLIND: [(&str, &str); 7] = [
 
 /// One test, or one run of the simulator.
 pub struct Trial {
-    /// The folder below `crates` of a test, or `None` for the simulator.
-    pub folder: Option<String>,
+    /// The directory below `crates` of a test, or `None` for the simulator.
+    pub directory: Option<String>,
     pub name: String,
     pub call: Call,
     pub baseline: Baseline,
@@ -50,8 +50,8 @@ pub fn find(copy: &Copy, options: &Options) -> Result<Vec<Trial>, String> {
     let mut cargo = copy.cargo("test");
     cargo.arg("--no-run");
     let simulator = (!options.simulate.is_zero()).then_some(SIMULATOR);
-    for folder in options.tested().into_iter().chain(simulator) {
-        let package = if folder == "kontiki" { folder.to_owned() } else { format!("kontiki-{folder}") };
+    for directory in options.tested().into_iter().chain(simulator) {
+        let package = if directory == "kontiki" { directory.to_owned() } else { format!("kontiki-{directory}") };
         cargo.args(["--package", &package]);
     }
     let mut trials = Vec::new();
@@ -63,9 +63,9 @@ pub fn find(copy: &Copy, options: &Options) -> Result<Vec<Trial>, String> {
         if message["profile"]["test"] != true {
             continue; // an example
         }
-        let folder = Path::new(manifest).parent().unwrap_or(Path::new("/")).to_path_buf();
-        let name = folder.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        let mut survey = Survey::open(copy, Call { program: program.into(), arguments: Vec::new(), folder })?;
+        let directory = Path::new(manifest).parent().unwrap_or(Path::new("/")).to_path_buf();
+        let name = directory.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        let mut survey = Survey::open(copy, Call { program: program.into(), arguments: Vec::new(), directory })?;
         if name == SIMULATOR {
             survey.runs(copy, options.simulate)?;
         } else {
@@ -88,9 +88,9 @@ struct Survey {
 
 impl Survey {
     fn open(copy: &Copy, program: Call) -> Result<Survey, String> {
-        let folder = copy.target.join("reached");
-        std::fs::create_dir_all(&folder).map_err(|error| format!("{}: {error}", folder.display()))?;
-        let file = folder.join(program.program.file_name().unwrap_or_default());
+        let directory = copy.target.join("reached");
+        std::fs::create_dir_all(&directory).map_err(|error| format!("{}: {error}", directory.display()))?;
+        let file = directory.join(program.program.file_name().unwrap_or_default());
         let changed = |path: &Path| std::fs::metadata(path).and_then(|metadata| metadata.modified()).ok();
         let text = if changed(&file) > changed(&program.program) { super::read(&file)? } else { String::new() };
         Ok(Survey { program, file, known: text.lines().filter_map(parse).collect(), trials: Vec::new() })
@@ -106,12 +106,12 @@ impl Survey {
         self.trials.iter().map(|trial| trial.baseline.processor_time).sum()
     }
 
-    fn tests(&mut self, folder: &str) -> Result<(), String> {
+    fn tests(&mut self, directory: &str) -> Result<(), String> {
         let ignored = self.program.with(&["--list", "--format=terse", "--ignored"]).lines()?;
         for line in self.program.with(&["--list", "--format=terse"]).lines()? {
             let Some(test) = line.strip_suffix(": test").filter(|_| !ignored.contains(&line)) else { continue };
-            if !BLIND.iter().any(|(of, part)| *of == folder && test.contains(part)) {
-                self.add(Some(folder), test.to_owned(), &["--exact", test])?;
+            if !BLIND.iter().any(|(of, part)| *of == directory && test.contains(part)) {
+                self.add(Some(directory), test.to_owned(), &["--exact", test])?;
             }
         }
         Ok(())
@@ -120,7 +120,7 @@ impl Survey {
     /// The lessons, groups without faults, and then as many seeds as fit into this processor time: three quarters of it
     /// for the default profile, and the rest for many groups.
     fn runs(&mut self, copy: &Copy, time: Duration) -> Result<(), String> {
-        let lessons = copy.folder.join("crates/sim/tests/lessons");
+        let lessons = copy.directory.join("crates/sim/tests/lessons");
         let entries = std::fs::read_dir(&lessons).map_err(|error| format!("{}: {error}", lessons.display()))?;
         let mut files: Vec<_> = entries.flatten().map(|entry| entry.file_name()).collect();
         files.sort();
@@ -144,7 +144,7 @@ impl Survey {
     }
 
     /// Adds a trial, unless it fails twice without any change.
-    fn add(&mut self, folder: Option<&str>, name: String, arguments: &[&str]) -> Result<(), String> {
+    fn add(&mut self, directory: Option<&str>, name: String, arguments: &[&str]) -> Result<(), String> {
         let call = self.program.with(arguments);
         for _ in 0..2 {
             if !self.known.contains_key(&name) {
@@ -153,7 +153,7 @@ impl Survey {
             }
         }
         match self.known.get(&name).cloned() {
-            Some(baseline) => self.trials.push(Trial { folder: folder.map(str::to_owned), name, call, baseline }),
+            Some(baseline) => self.trials.push(Trial { directory: directory.map(str::to_owned), name, call, baseline }),
             None => println!("LEFT OUT: {name}"),
         }
         Ok(())

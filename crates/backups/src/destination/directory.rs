@@ -1,5 +1,5 @@
 //! A destination in the file system. Only the owner can read its files, because they contain all keys and passwords' hashes.
-//! What root creates belongs to the owner of the folder around it, so that the member's user can go on with it.
+//! What root creates belongs to the owner of the directory around it, so that the member's user can go on with it.
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind, Read, Write};
@@ -52,8 +52,8 @@ impl Destination for Directory {
         let part = self.0.join(format!("{path}{PART}"));
         let path = self.0.join(path);
         let parent = path.parent().unwrap_or(&self.0);
-        make_folder(parent).map_err(failed("create directory", parent))?;
-        let written = fill(&part, from).and_then(|()| fs::rename(&part, &path)).and_then(|()| sync_folder(parent));
+        make_directory(parent).map_err(failed("create directory", parent))?;
+        let written = fill(&part, from).and_then(|()| fs::rename(&part, &path)).and_then(|()| sync_directory(parent));
         written.map_err(|error| {
             let _ = fs::remove_file(&part); // if it stays, it is removed with other unfinished files
             failed("write", &path)(error)
@@ -100,18 +100,18 @@ fn fill(path: &Path, from: &mut dyn Read) -> io::Result<()> {
     }
 }
 
-fn make_folder(path: &Path) -> io::Result<()> {
+fn make_directory(path: &Path) -> io::Result<()> {
     if path.as_os_str().is_empty() || path.is_dir() {
         return Ok(());
     }
     let parent = path.parent().unwrap_or(Path::new(""));
-    make_folder(parent)?;
+    make_directory(parent)?;
     DirBuilder::new().recursive(true).mode(0o700).create(path)?;
     hand_over(path, |user, group| lchown(path, user, group));
-    sync_folder(parent)
+    sync_directory(parent)
 }
 
-/// If this is root, gives a new file or folder to the owner of the folder that it is in.
+/// If this is root, gives a new file or directory to the owner of the directory that it is in.
 fn hand_over(path: &Path, chown: impl FnOnce(Option<u32>, Option<u32>) -> io::Result<()>) {
     if rustix::process::geteuid().is_root()
         && let Some(Ok(around)) = path.parent().map(|parent| or_current(parent).metadata())
@@ -121,7 +121,7 @@ fn hand_over(path: &Path, chown: impl FnOnce(Option<u32>, Option<u32>) -> io::Re
     }
 }
 
-fn sync_folder(path: &Path) -> io::Result<()> {
+fn sync_directory(path: &Path) -> io::Result<()> {
     File::open(or_current(path))?.sync_all()
 }
 

@@ -1,7 +1,8 @@
-//! Encrypts the files of a place in the format of [age](https://age-encryption.org/v1), so that `age --decrypt` opens them.
+//! Encrypts the files of a destination in the format of [age](https://age-encryption.org/v1), so that `age --decrypt`
+//! opens them.
 //!
-//! Such a file has `.age` after its name, which those who use the place do not see. So a place can have files from before and
-//! after encryption was turned on, and everything that needs only names works without a key.
+//! Such a file has `.age` after its name, which those who use the destination do not see. So a destination can have
+//! files from before and after encryption was turned on, and everything that needs only names works without a key.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -27,7 +28,7 @@ const NONCE_BYTES: u64 = 16;
 /// Limit for a file of keys, and for the header of an encrypted file.
 const TEXT_BYTES_MAX: u64 = 1 << 20;
 
-/// A place whose new files are encrypted if there are keys.
+/// A destination whose new files are encrypted if there are keys.
 pub struct Encrypted {
     inner: Arc<dyn Destination>,
     key_file: String,
@@ -150,12 +151,12 @@ impl Encrypted {
         if self.keys.is_some() { [encrypted, plain] } else { [plain, encrypted] }
     }
 
-    /// True if the folder of any cluster has them. A restored cluster gets a new folder, and its key is easily forgotten. Folders of other
-    /// users may be unreadable.
+    /// True if the directory of any cluster has them. A restored cluster gets a new directory, and its key is easily
+    /// forgotten. Directories of other users may be unreadable.
     fn has_encrypted_backups(&self) -> bool {
-        let files = |folder: String| self.inner.list(&format!("{folder}/backups/")).unwrap_or_default().files;
-        let folders = self.inner.list("").unwrap_or_default().directories;
-        folders.into_iter().flat_map(files).any(|(name, _)| name.ends_with(EXTENSION))
+        let files = |directory: String| self.inner.list(&format!("{directory}/backups/")).unwrap_or_default().files;
+        let directories = self.inner.list("").unwrap_or_default().directories;
+        directories.into_iter().flat_map(files).any(|(name, _)| name.ends_with(EXTENSION))
     }
 
     /// Opens a file as it is stored.
@@ -222,7 +223,7 @@ impl Destination for Encrypted {
     }
 
     fn show(&self, path: &str) -> String {
-        // The names of folders have no dot.
+        // The names of directories have no dot.
         let is_file = path.rsplit('/').next().is_some_and(|name| name.contains('.'));
         let [(usual, _), (other, _)] = self.forms(path);
         // Opening the file has a timeout, unlike asking the file system directly.
@@ -376,7 +377,7 @@ mod tests {
     #[test]
     fn files_of_any_length_come_back_only_with_their_key_and_beside_plain_ones() {
         let dir = tempfile::tempdir().unwrap();
-        let place = |key: Option<&str>| {
+        let destination = |key: Option<&str>| {
             let file = key.map(|name| dir.path().join(name));
             if let Some(file) = file.as_ref().filter(|file| !file.exists()) {
                 let key = age::pq::Identity::generate().to_string();
@@ -390,12 +391,13 @@ mod tests {
             )
             .unwrap()
         };
-        let (plain, own, other) = (place(None), place(Some("own")), place(Some("other")));
+        let (plain, own, other) = (destination(None), destination(Some("own")), destination(Some("other")));
         plain.write("a/before", b"plain").unwrap();
         for length in [0, 1, 65_535, 65_536, 65_537, 131_072] {
             own.write(&format!("a/{length}"), &vec![b's'; length]).unwrap();
         }
-        for (name, listed) in [&other, &plain, &own].map(|place| place.list("a/").unwrap().files).into_iter().flatten()
+        for (name, listed) in
+            [&other, &plain, &own].map(|destination| destination.list("a/").unwrap().files).into_iter().flatten()
         {
             let (path, length) = (format!("a/{name}"), name.parse().unwrap_or(5));
             assert_eq!(
@@ -414,9 +416,13 @@ mod tests {
                 .contains("is encrypted: specify the key file with --age-key-file")
         );
         assert!(other.read_all("a/1").unwrap_err().to_string().contains("is encrypted with a different key"));
-        let check =
-            |place: &dyn Destination, paths: &[&str]| place.check_key(&mut paths.iter().map(|it| it.to_string())).ok();
-        assert_eq!([&own, &plain, &other].map(|place| check(&**place, &["a/1", "a/before"])), [Some(true), None, None]);
+        let check = |destination: &dyn Destination, paths: &[&str]| {
+            destination.check_key(&mut paths.iter().map(|it| it.to_string())).ok()
+        };
+        assert_eq!(
+            [&own, &plain, &other].map(|destination| check(&**destination, &["a/1", "a/before"])),
+            [Some(true), None, None]
+        );
         assert_eq!([check(&*own, &["a/before"]), check(&*plain, &[])], [Some(false); 2]);
         other.write("b/backups/damaged", b"").unwrap();
         assert_eq!([check(&*own, &["b/backups/damaged", "a/1"]), check(&*plain, &[])], [Some(true), None]);
@@ -426,10 +432,10 @@ mod tests {
                 names.map(|name| std::fs::read(dir.path().join(name)).unwrap()[3..].to_vec()).concat(),
             )
             .unwrap();
-            place(Some("both")).recipients().to_owned()
+            destination(Some("both")).recipients().to_owned()
         };
         assert_eq!(both(["own", "other"]), both(["other", "own"]));
-        let running = place(Some("both"));
+        let running = destination(Some("both"));
         std::fs::copy(dir.path().join("other"), dir.path().join("both")).unwrap();
         std::fs::copy(dir.path().join("other"), dir.path().join("own")).unwrap();
         running.write("c/1", b"").unwrap();

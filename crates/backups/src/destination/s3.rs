@@ -224,17 +224,17 @@ impl Destination for S3 {
         let start = format!("{}{directory}", self.prefix);
         let name = |key: &str| Some(key.strip_prefix(&start)?.trim_end_matches('/').to_owned());
         let mut files = BTreeMap::new();
-        let mut folders = BTreeSet::new();
+        let mut directories = BTreeSet::new();
         let mut asked = Vec::new();
         loop {
             let page = self.page(directory, asked.last())?;
             files.extend(page.files.iter().filter_map(|(key, bytes)| Some((name(key)?, *bytes))));
-            folders.extend(page.folders.iter().filter_map(|key| name(key)));
+            directories.extend(page.directories.iter().filter_map(|key| name(key)));
             match page.next {
                 None => {
                     return Ok(Listing {
                         files: files.into_iter().collect(),
-                        directories: folders.into_iter().collect(),
+                        directories: directories.into_iter().collect(),
                         ..Listing::default()
                     });
                 }

@@ -88,17 +88,17 @@ fn directory(path: &Path) -> std::io::Result<Directory> {
 }
 
 /// Lists permissions, size, time of the last change and name. Links are not followed, and no file is opened.
-fn list(root: &Path, folder: &Path, lines: &mut Vec<(PathBuf, String)>) {
+fn list(root: &Path, directory: &Path, lines: &mut Vec<(PathBuf, String)>) {
     use std::os::unix::fs::MetadataExt as _;
-    let entries = match std::fs::read_dir(root.join(folder)) {
+    let entries = match std::fs::read_dir(root.join(directory)) {
         Ok(entries) => entries,
-        Err(error) => return lines.push((folder.to_owned(), format!("{error}:"))),
+        Err(error) => return lines.push((directory.to_owned(), format!("{error}:"))),
     };
     let mut entries: Vec<_> = entries.flatten().take(FILES_MAX).collect();
     entries.sort_by_key(std::fs::DirEntry::file_name);
     for entry in entries {
         let (Ok(data), true) = (entry.metadata(), lines.len() < FILES_MAX) else { continue };
-        let path = folder.join(entry.file_name());
+        let path = directory.join(entry.file_name());
         lines.push((path.clone(), format!("{:06o} {:>12} {:>11}", data.mode(), data.len(), data.mtime())));
         if data.is_dir() && path.components().count() < DEPTH_MAX {
             list(root, &path, lines);

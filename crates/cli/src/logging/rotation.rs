@@ -141,10 +141,10 @@ impl RotatedFile {
     }
 
     fn put_aside(&self) -> io::Result<Vec<PathBuf>> {
-        let folder = directory_of(&self.path);
+        let directory = directory_of(&self.path);
         let (start, end) = (format!("{}-", self.stem()), self.end());
         let mut found = Vec::new();
-        for entry in fs::read_dir(folder)? {
+        for entry in fs::read_dir(directory)? {
             let path = entry?.path();
             let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
             let middle = name.strip_prefix(&start).and_then(|rest| rest.strip_suffix(&end));
@@ -176,9 +176,9 @@ mod tests {
 
     use super::*;
 
-    fn names(folder: &Path) -> Vec<String> {
+    fn names(directory: &Path) -> Vec<String> {
         let mut names: Vec<String> =
-            fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
+            fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
         names.sort_unstable();
         names
     }
@@ -196,9 +196,9 @@ mod tests {
 
     #[test]
     fn a_full_file_is_put_aside_and_only_so_many_are_kept() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("k.log");
-        fs::write(folder.path().join("k-mine.log"), "not ours").unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("k.log");
+        fs::write(directory.path().join("k-mine.log"), "not ours").unwrap();
         let rotation = Rotation { bytes_max: 10, age_max: None, files_max: Some(2) };
         let mut file = RotatedFile::open(path.to_str().unwrap(), rotation).unwrap();
         for number in 0..5 {
@@ -206,23 +206,23 @@ mod tests {
             std::thread::sleep(Duration::from_millis(2)); // names differ by their times
         }
         assert_eq!(fs::read_to_string(&path).unwrap(), "line 4\n");
-        let names = names(folder.path());
+        let names = names(directory.path());
         assert_eq!(names.len(), 4, "{names:?}");
         assert!(names.contains(&"k-mine.log".to_owned()));
         let newest = names.iter().rev().find(|name| name.starts_with("k-2")).unwrap();
-        assert_eq!(fs::read_to_string(folder.path().join(newest)).unwrap(), "line 3\n");
+        assert_eq!(fs::read_to_string(directory.path().join(newest)).unwrap(), "line 3\n");
     }
 
     #[test]
     fn old_files_go_when_their_time_is_over() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("k.log");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("k.log");
         let rotation = Rotation { bytes_max: 1, age_max: Some(DAY), files_max: None };
         let mut file = RotatedFile::open(path.to_str().unwrap(), rotation).unwrap();
         file.write(b"a\n").unwrap();
         file.rotate(SystemTime::now()).unwrap();
-        assert_eq!(names(folder.path()).len(), 2);
+        assert_eq!(names(directory.path()).len(), 2);
         file.rotate(SystemTime::now() + DAY * 2).unwrap();
-        assert_eq!(names(folder.path()).len(), 1, "{:?}", names(folder.path()));
+        assert_eq!(names(directory.path()).len(), 1, "{:?}", names(directory.path()));
     }
 }

@@ -135,8 +135,8 @@ mod tests {
              initial-cluster: \"010=http://localhost:2380\"\nlog-outputs: stderr,/tmp/a\nname: \"010\"\n\
              pre-vote: false\nquota-backend-bytes: 8000000000\n"
         );
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("settings.yml");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("settings.yml");
         std::fs::write(&path, &shown).unwrap();
         let again = checked(&["--config-file", path.to_str().unwrap()], &[]).unwrap().settings;
         assert_eq!(again, shown.split_once('\n').unwrap().1);

@@ -128,7 +128,7 @@ mod tests {
         let whole: Arc<dyn Destination> = Arc::new(Memory::default());
         let tenant = 7 << 32;
         for (number, time) in [(1, 3_000), (2, 2_000)] {
-            let name = RepositoryName { cluster: tenant, branch: Some(Branch { history: tenant, number }) };
+            let name = RepositoryName { cluster: tenant, branch: Some(Branch { lineage: tenant, number }) };
             let repository = Repository::new(&directory_of(&whole, "shop"), name);
             let backup = BackupName { number: 1, time, revision: 5, member: 1, timeline: None };
             for extension in [SNAPSHOT, RECEIPT] {

@@ -1,4 +1,4 @@
-//! `backup list`: the backups in a place, and the moments that can be restored.
+//! `backup list`: the backups at a destination, and the moments that can be restored.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -9,7 +9,7 @@ use kontiki_cli::Failure;
 use kontiki_cli::output::Form;
 use kontiki_cli::output::print_text;
 use kontiki_cli::output::table::Table;
-use kontiki_etcd_recovery::histories::History;
+use kontiki_etcd_recovery::lineages::Lineage;
 use kontiki_etcd_recovery::plan::{Chain, ranges};
 use kontiki_etcd_recovery::repository::Backup;
 use serde_json::{Value, json};
@@ -31,7 +31,7 @@ pub fn run(args: &ListArgs) -> Result<(), Failure> {
     let location = args.source.location()?;
     let mut found = args.source.survey(&location)?;
     // The exact length of an encrypted backup needs its header. In a bucket that would be a download, and may be archived.
-    for History { repository, backups, .. } in &mut found {
+    for Lineage { repository, backups, .. } in &mut found {
         if repository.destination.local("").is_some() {
             backups.good.iter_mut().for_each(|backup| *backup = repository.measure(backup).unwrap_or(*backup));
         }
@@ -44,16 +44,16 @@ pub fn run(args: &ListArgs) -> Result<(), Failure> {
     })
 }
 
-fn unfinished(found: &History) -> usize {
+fn unfinished(found: &Lineage) -> usize {
     found.backups.unfinished.iter().map(|(name, _)| name).collect::<BTreeSet<_>>().len()
 }
 
-fn restorable(found: &History) -> Vec<Chain> {
+fn restorable(found: &Lineage) -> Vec<Chain> {
     let whole: Vec<Backup> = found.backups.good.iter().copied().filter(|backup| !backup.is_cut()).collect();
     ranges(&whole, &found.segments)
 }
 
-fn text(found: &History) -> String {
+fn text(found: &Lineage) -> String {
     let row = |Backup { name, bytes, .. }: &Backup| {
         let by = if name.timeline.is_some() { format!("member {:x}", name.member) } else { "backup now".to_owned() };
         vec![name.number.to_string(), show(name.time), name.revision.to_string(), bytes.to_string(), by]
@@ -107,7 +107,7 @@ pub fn backup_json(Backup { name, bytes, .. }: &Backup) -> Value {
     })
 }
 
-fn cluster_json(found: &History) -> Value {
+fn cluster_json(found: &Lineage) -> Value {
     let range = |range: &Chain| {
         json!({
             "from_revision": range.base.name.revision,
@@ -120,7 +120,7 @@ fn cluster_json(found: &History) -> Value {
     json!({
         "cluster": format!("{:x}", found.repository.name.cluster),
         "id": found.id,
-        "history": found.repository.name.branch.map(|branch| format!("{:016x}", branch.history)),
+        "history": found.repository.name.branch.map(|branch| format!("{:016x}", branch.lineage)),
         "folder": found.repository.name.to_string(),
         "backups": found.backups.good.iter().map(backup_json).collect::<Vec<_>>(),
         "restorable": restorable(found).iter().map(range).collect::<Vec<_>>(),

@@ -7,32 +7,32 @@ use clap::Args;
 use kontiki_backups::destination::{Destination, DestinationOptions, responsive_directory};
 use kontiki_backups::flags::{self, DestinationArgs};
 use kontiki_cli::Failure;
-use kontiki_cli::file_kinds::{RANGES_FOLDER, refuse_ranges_backup, refuse_store_dir};
+use kontiki_cli::file_kinds::{RANGES_DIRECTORY, refuse_ranges_backup, refuse_store_dir};
 use kontiki_etcd_member::flags::Settings;
 
-// How to reach the place.
+// How to reach the destination.
 #[derive(Args, Debug)]
-pub struct PlaceFlags {
+pub struct LocationFlags {
     /// Configuration file of a member. Supplies defaults for the backup destination, the S3 options and the member
     /// flags
     #[arg(long, value_name = "FILE")]
     config_file: Option<String>,
     #[command(flatten)]
-    place: DestinationArgs,
+    destination: DestinationArgs,
 }
 
 /// Where the backups are.
 pub struct Location {
     /// The flag with the address.
     flag: &'static str,
-    /// A folder, or s3://BUCKET/PREFIX.
+    /// A directory, or s3://BUCKET/PREFIX.
     pub address: String,
     options: DestinationOptions,
     /// The member's settings file, if one was given.
     pub file: Option<Settings>,
 }
 
-impl PlaceFlags {
+impl LocationFlags {
     /// Joins the flags and the settings file. `address` is the value of `flag`.
     pub fn settle(&self, flag: &'static str, address: Option<&String>) -> Result<Location, Failure> {
         let read = |path: &String| {
@@ -48,32 +48,34 @@ impl PlaceFlags {
                 "the configuration file does not set backup-to: specify the backup destination with --{flag}"
             )));
         }
-        let options = self.place.options(&|key| value(None, key));
+        let options = self.destination.options(&|key| value(None, key));
         Ok(Location { flag, address: value(address, "backup-to"), options, file })
     }
 }
 
 impl Location {
-    /// Opens the place, or another address with the same settings.
+    /// Opens the destination, or another address with the same settings.
     pub fn open(&self, address: &str) -> Result<Arc<dyn Destination>, Failure> {
-        let place = flags::open(self.flag, address, &self.options)?;
-        if responsive_directory(&*place).map_err(Failure::caused_by)?.is_some() {
+        let destination = flags::open(self.flag, address, &self.options)?;
+        if responsive_directory(&*destination).map_err(Failure::caused_by)?.is_some() {
             refuse_store_dir(Path::new(address))?;
             refuse_ranges_backup(Path::new(address))?;
         }
         let is_sharded = |name: &str| {
-            name.strip_prefix(RANGES_FOLDER).is_some_and(|id| id.trim_end_matches('/').parse::<u64>().is_ok())
+            name.strip_prefix(RANGES_DIRECTORY).is_some_and(|id| id.trim_end_matches('/').parse::<u64>().is_ok())
         };
-        // Both stores may share a place. A command that writes may be the first one of the etcd store there.
-        let folders = if self.flag == "from" {
-            place.list("").map(|listed| listed.directories).unwrap_or_default()
+        // Both stores may share a destination. A command that writes may be the first one of the etcd store there.
+        let directories = if self.flag == "from" {
+            destination.list("").map(|listed| listed.directories).unwrap_or_default()
         } else {
             Vec::new()
         };
-        if address.split('/').any(is_sharded) || !folders.is_empty() && folders.iter().all(|name| is_sharded(name)) {
+        if address.split('/').any(is_sharded)
+            || !directories.is_empty() && directories.iter().all(|name| is_sharded(name))
+        {
             let text = format!("{address} contains backups of a sharded store, but this command is for the etcd store");
             return Err(Failure::error(text).advising(Some("Use `kontiki ranges backups`.".to_owned())));
         }
-        Ok(place)
+        Ok(destination)
     }
 }

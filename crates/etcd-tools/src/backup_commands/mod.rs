@@ -1,4 +1,4 @@
-//! `kontiki backup`: makes, lists, verifies and restores the backups in a place.
+//! `kontiki backup`: makes, lists, verifies and restores the backups at a destination.
 
 use std::process::ExitCode;
 

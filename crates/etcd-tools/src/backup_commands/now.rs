@@ -1,4 +1,4 @@
-//! `backup now`: saves a snapshot of a running cluster in a place.
+//! `backup now`: saves a snapshot of a running cluster at a destination.
 
 use std::num::NonZeroUsize;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use kontiki_store::SnapshotHeader;
 use tonic::metadata::MetadataMap;
 
 use super::list;
-use super::location::PlaceFlags;
+use super::location::LocationFlags;
 
 /// The flags of `backup now`.
 #[derive(Args, Debug)]
@@ -36,18 +36,18 @@ pub struct NowArgs {
     #[arg(long, value_name = "N")]
     keep: Option<NonZeroUsize>,
     #[command(flatten)]
-    place: PlaceFlags,
+    flags: LocationFlags,
     #[command(flatten)]
     settings: Settings,
 }
 
 /// Makes the backup.
 pub fn run(args: NowArgs) -> Result<(), Failure> {
-    let NowArgs { to, keep, place, mut settings } = args;
-    let location = place.settle("to", to.as_ref())?;
-    let mut place = location.open(&location.address)?;
+    let NowArgs { to, keep, flags, mut settings } = args;
+    let location = flags.settle("to", to.as_ref())?;
+    let mut destination = location.open(&location.address)?;
     if let Some(name) = &settings.tenant {
-        place = Arc::new(Subdirectory::new(&place, &tenants::directory(name)));
+        destination = Arc::new(Subdirectory::new(&destination, &tenants::directory(name)));
     }
     if let Some(file) = &location.file {
         reach_member(&mut settings, file);
@@ -61,7 +61,7 @@ pub fn run(args: NowArgs) -> Result<(), Failure> {
             )));
         }
     };
-    // The connection has a thread of its own, so that it stays alive while this one waits for the place.
+    // The connection has a thread of its own, so that it stays alive while this one waits for the destination.
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
     let runtime = runtime.map_err(|error| Failure::io(format!("cannot start the async runtime: {error}")))?;
     let (connection, headers, mut blobs, mut first) = runtime.block_on(async {
@@ -86,7 +86,7 @@ pub fn run(args: NowArgs) -> Result<(), Failure> {
             .map(|next| next.blob);
         Ok(blob.inspect(|blob| progress.advance(blob.len() as u64)))
     };
-    let repository = repository_for(&place, &header, &headers).map_err(Failure::caused_by)?;
+    let repository = repository_for(&destination, &header, &headers).map_err(Failure::caused_by)?;
     keys::check_command(&repository).map_err(Failure::caused_by)?;
     let snapshot = Snapshot { header, estimate, timeline: None, last_change: None };
     let backup = save::save(&repository, &snapshot, &mut source).map_err(Failure::caused_by)?;
@@ -136,26 +136,26 @@ fn reach_member(settings: &mut Settings, file: &kontiki_etcd_member::flags::Sett
     }
 }
 
-/// The folder for a snapshot: that of its history, unless the cluster has gone back in time since the backups there.
+/// The directory for a snapshot: that of its lineage, unless the cluster has gone back in time since the backups there.
 fn repository_for(
-    place: &Arc<dyn Destination>,
+    destination: &Arc<dyn Destination>,
     snapshot: &SnapshotHeader,
     headers: &MetadataMap,
 ) -> Result<Repository, BackupError> {
     let cluster = snapshot.cluster_id;
     let number = |name: &str| u64::from_str_radix(headers.get(name)?.to_str().ok()?, 16).ok();
-    let Some(history) = number(HISTORY_HEADER) else {
-        return Ok(Repository::new(place, RepositoryName { cluster, branch: None }));
+    let Some(lineage) = number(HISTORY_HEADER) else {
+        return Ok(Repository::new(destination, RepositoryName { cluster, branch: None }));
     };
-    let mut names = Repository::branches(place, cluster, history)?;
-    // The member knows best which folder is its own. Otherwise it is probably the newest.
+    let mut names = Repository::branches(destination, cluster, lineage)?;
+    // The member knows best which directory is its own. Otherwise it is probably the newest.
     names.sort_by_key(|name| name.branch.map(|branch| u64::from(branch.number)) == number(BACKUP_BRANCH_HEADER));
     for name in names.iter().rev() {
-        let repository = Repository::open(place, *name)?;
+        let repository = Repository::open(destination, *name)?;
         let backups = repository.backups()?.good;
         if !backups.iter().any(|it| it.name.revision > snapshot.revision && it.name.time < snapshot.taken_ms) {
             return Ok(repository);
         }
     }
-    Ok(Repository::new(place, RepositoryName { cluster, branch: Some(Branch::after(history, &names)) }))
+    Ok(Repository::new(destination, RepositoryName { cluster, branch: Some(Branch::after(lineage, &names)) }))
 }

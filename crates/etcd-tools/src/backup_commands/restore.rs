@@ -2,22 +2,23 @@
 
 use std::fmt::Write as _;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use jiff::tz::TimeZone;
+use kontiki_backups::destination::DestinationError;
 use kontiki_backups::time;
 use kontiki_cli::Failure;
 use kontiki_cli::output::print_text;
 use kontiki_cli::progress::Progress;
-use kontiki_etcd_recovery::histories::History;
+use kontiki_etcd_recovery::lineages::Lineage;
 use kontiki_etcd_recovery::plan::{Chain, Target, plan};
 use kontiki_etcd_recovery::replay::Changes;
 use kontiki_etcd_recovery::repository::{Backup, Repository, SNAPSHOT};
 use kontiki_etcd_recovery::segment::{self, Record};
 use kontiki_etcd_recovery::{BackupError, save};
 use kontiki_kv::Reader;
-use kontiki_store::{SnapshotFile, restore_and_replay};
+use kontiki_store::{SnapshotError, SnapshotFile, restore_and_replay};
 use kontiki_world::data_dir::directory_of;
 
 use super::location::Location;
@@ -59,7 +60,7 @@ impl RestoreArgs {
         .map_err(|problem| Failure::arguments(format!("--time: {problem}")))
     }
 
-    fn history(&self, location: &Location) -> Result<History, Failure> {
+    fn lineage(&self, location: &Location) -> Result<Lineage, Failure> {
         let mut found = self.source.with_backups(location, self.backup.as_deref())?;
         if found.len() > 1 {
             found.sort_by_key(|found| found.backups.good.first().map(|backup| backup.name.time));
@@ -75,8 +76,8 @@ impl RestoreArgs {
     }
 }
 
-/// The times, revisions and keys of a history that has a good backup.
-fn summary(found: &History) -> String {
+/// The times, revisions and keys of a lineage that has a good backup.
+fn summary(found: &Lineage) -> String {
     let good = &found.backups.good;
     let (first, last) = (good[0].name, Chain::reaching_furthest(good[good.len() - 1], good, &found.segments));
     let keys = keys_at_end(&found.repository, &last)
@@ -106,7 +107,7 @@ pub fn run(args: &RestoreArgs) -> Result<(), Failure> {
 
 fn restore(args: &RestoreArgs, location: &Location, member: &MemberFlags) -> Result<(), Failure> {
     let (options, mut target, mut log_index) = (member.options()?, args.target()?, args.log_index);
-    let found = args.history(location)?;
+    let found = args.lineage(location)?;
     let bases = found.named(args.backup.as_deref());
     match (&args.backup, &bases[..]) {
         (Some(_), [base]) if target == Target::Latest => {
@@ -128,7 +129,7 @@ fn restore(args: &RestoreArgs, location: &Location, member: &MemberFlags) -> Res
         let advice =
             "If this backup is corrupt, start from an earlier backup: add --backup NUMBER together with --time or \
              --revision";
-        Failure::error(problem).advising(Some(advice.to_owned()))
+        Failure::caused_by(problem).advising(Some(advice.to_owned()))
     })?;
     changes.begin_after(file.header().index);
     let progress = Progress::of_bytes("restoring", chain.base.bytes);
@@ -163,36 +164,51 @@ fn restore(args: &RestoreArgs, location: &Location, member: &MemberFlags) -> Res
     print_text(&text)
 }
 
-/// Opens a backup's snapshot. One from another machine is copied beside the data directory, because the folder for
-/// temporary files is often small. The copy ends with the process.
-fn fetch(repository: &Repository, backup: &Backup, data_dir: &Path) -> Result<SnapshotFile, String> {
+/// Why a backup's snapshot could not be opened.
+#[derive(Debug, thiserror::Error)]
+enum FetchError {
+    #[error(transparent)]
+    Destination(#[from] DestinationError),
+    #[error("cannot create a temporary file: {0}. Set TMPDIR to a writable directory")]
+    TemporaryFile(#[source] io::Error),
+    #[error("cannot copy {shown} to {}: {source}", .copy.display())]
+    Copy { shown: String, copy: PathBuf, source: io::Error },
+    /// The file that was `opened` may be a temporary copy, so the message names the backup instead.
+    #[error("{}", .source.to_string().replace(&.opened.display().to_string(), .shown))]
+    Snapshot { shown: String, opened: PathBuf, source: Box<SnapshotError> },
+    #[error(transparent)]
+    Header(#[from] BackupError),
+}
+
+/// Opens a backup's snapshot. A remote snapshot is first copied next to the data directory, because the directory for
+/// temporary files is often small. The copy is unlinked once it is open, so it does not outlive the process.
+fn fetch(repository: &Repository, backup: &Backup, data_dir: &Path) -> Result<SnapshotFile, FetchError> {
     let path = repository.backup_path(&backup.name, SNAPSHOT);
     let shown = save::shown(repository, &backup.name);
     let open = |path: &Path| {
         let progress = Progress::of_bytes("checking", backup.bytes);
         let file = SnapshotFile::open(path, true, &mut |bytes| progress.advance(bytes));
-        file.map_err(|error| error.to_string().replace(&path.display().to_string(), &shown))
+        file.map_err(|source| FetchError::Snapshot {
+            shown: shown.clone(),
+            opened: path.to_owned(),
+            source: Box::new(source),
+        })
     };
     let file = if let Some(local) = repository.destination.local(&path) {
         // Opening it through the destination has a timeout.
-        drop(repository.destination.read(&path).map_err(|error| error.to_string())?);
+        drop(repository.destination.read(&path)?);
         open(&local)?
     } else {
         let beside = directory_of(data_dir);
         let mut builder = tempfile::Builder::new();
         let builder = builder.prefix("kontiki-backup-");
         let copy = builder.tempfile_in(beside).or_else(|_| builder.tempfile());
-        let mut copy = copy
-            .map_err(|error| format!("cannot create a temporary file: {error}. Set TMPDIR to a writable directory"))?;
-        let copied = io::copy(
-            &mut io::BufReader::with_capacity(
-                1 << 20,
-                repository.destination.read(&path).map_err(|error| error.to_string())?,
-            ),
-            &mut copy,
-        );
-        copied.map_err(|error| format!("cannot copy {shown} to {}: {error}", copy.path().display()))?;
+        let mut copy = copy.map_err(FetchError::TemporaryFile)?;
+        let copied =
+            io::copy(&mut io::BufReader::with_capacity(1 << 20, repository.destination.read(&path)?), &mut copy);
+        copied.map_err(|source| FetchError::Copy { shown: shown.clone(), copy: copy.path().to_owned(), source })?;
         open(copy.path())?
     };
-    save::check_header(repository, &backup.name, file.header()).map(|()| file).map_err(|error| error.to_string())
+    save::check_header(repository, &backup.name, file.header())?;
+    Ok(file)
 }

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use clap::Args;
 use kontiki_backups::destination::{Destination, Subdirectory};
 use kontiki_cli::Failure;
-use kontiki_etcd_recovery::histories::{History, histories};
+use kontiki_etcd_recovery::lineages::{Lineage, lineages};
 use kontiki_etcd_recovery::names::RepositoryName;
 use kontiki_etcd_recovery::tenants;
 
-use super::location::{Location, PlaceFlags};
+use super::location::{Location, LocationFlags};
 
 // The backups to read.
 #[derive(Args, Debug)]
@@ -22,7 +22,7 @@ pub struct Source {
     #[arg(long, value_name = "ID", value_parser = choice)]
     cluster: Option<String>,
     #[command(flatten)]
-    place: PlaceFlags,
+    flags: LocationFlags,
 }
 
 fn choice(text: &str) -> Result<String, &'static str> {
@@ -36,27 +36,27 @@ fn choice(text: &str) -> Result<String, &'static str> {
 impl Source {
     /// Joins the flags and the settings file.
     pub fn location(&self) -> Result<Location, Failure> {
-        self.place.settle("from", self.from.as_ref())
+        self.flags.settle("from", self.from.as_ref())
     }
 
-    /// Lists the files of all chosen histories.
-    pub fn survey(&self, location: &Location) -> Result<Vec<History>, Failure> {
-        let place = location.open(&location.address)?;
-        let folder = place.local("");
-        if let Some(folder) = folder.as_ref().filter(|folder| !folder.is_dir()) {
-            return Err(Failure::error(format!("--from: the directory {} does not exist", folder.display())));
+    /// Lists the files of all chosen lineages.
+    pub fn survey(&self, location: &Location) -> Result<Vec<Lineage>, Failure> {
+        let destination = location.open(&location.address)?;
+        let directory = destination.local("");
+        if let Some(directory) = directory.as_ref().filter(|directory| !directory.is_dir()) {
+            return Err(Failure::error(format!("--from: the directory {} does not exist", directory.display())));
         }
-        let found = histories(&place, self.cluster.as_deref()).map_err(Failure::caused_by)?;
-        // People also name the folder of a history, or one in it.
-        let whole = folder.and_then(|folder| folder.canonicalize().ok()?.into_os_string().into_string().ok());
+        let found = lineages(&destination, self.cluster.as_deref()).map_err(Failure::caused_by)?;
+        // People also name the directory of a lineage, or one in it.
+        let whole = directory.and_then(|directory| directory.canonicalize().ok()?.into_os_string().into_string().ok());
         let address = whole.as_deref().unwrap_or(&location.address).trim().trim_end_matches('/');
         let address = ["/backups", "/changes"].iter().find_map(|end| address.strip_suffix(end)).unwrap_or(address);
         match address.rsplit_once('/').filter(|(around, _)| found.is_empty() && !around.ends_with('/')) {
             Some((around, name)) if name.len() > 8 && RepositoryName::read(name).is_some() => {
                 let around = location.open(&format!("{around}/"))?;
-                let mut named = histories(&around, Some(name)).map_err(Failure::caused_by)?;
+                let mut named = lineages(&around, Some(name)).map_err(Failure::caused_by)?;
                 if let Some(cluster) = &self.cluster {
-                    let chosen = histories(&around, Some(cluster)).map_err(Failure::caused_by)?;
+                    let chosen = lineages(&around, Some(cluster)).map_err(Failure::caused_by)?;
                     named.retain(|named| chosen.iter().any(|chosen| chosen.id == named.id));
                     if named.is_empty() {
                         return Err(Failure::error(format!(
@@ -71,34 +71,34 @@ impl Source {
         }
     }
 
-    /// The places of the tenants that have backups, unless a cluster was chosen.
+    /// The destinations of the tenants that have backups, unless a cluster was chosen.
     pub fn tenants(&self, location: &Location) -> Result<Vec<Arc<dyn Destination>>, Failure> {
-        let place = location.open(&location.address)?;
+        let destination = location.open(&location.address)?;
         let names = if self.cluster.is_some() {
             Vec::new()
         } else {
-            place.list(&tenants::directory("")).map_err(Failure::caused_by)?.directories
+            destination.list(&tenants::directory("")).map_err(Failure::caused_by)?.directories
         };
         Ok(names
             .iter()
-            .map(|name| Arc::new(Subdirectory::new(&place, &tenants::directory(name))) as Arc<dyn Destination>)
+            .map(|name| Arc::new(Subdirectory::new(&destination, &tenants::directory(name))) as Arc<dyn Destination>)
             .collect())
     }
 
-    /// Says that the place has more than a command has looked at.
+    /// Says that the destination has more than a command has looked at.
     pub fn mention_tenants(&self, location: &Location) -> Result<(), Failure> {
-        let (count, place) = (self.tenants(location)?.len(), location.address.trim_end_matches('/'));
+        let (count, destination) = (self.tenants(location)?.len(), location.address.trim_end_matches('/'));
         if count > 0 {
             eprintln!(
                 "This command covered only the default tenant. For the other tenants ({count}), use --from \
-                 {place}/tenants/NAME, `kontiki backup verify --all` or `kontiki tenant restore`"
+                 {destination}/tenants/NAME, `kontiki backup verify --all` or `kontiki tenant restore`"
             );
         }
         Ok(())
     }
 
-    /// The histories that have a good backup, or the named one. There is at least one.
-    pub fn with_backups(&self, location: &Location, named: Option<&str>) -> Result<Vec<History>, Failure> {
+    /// The lineages that have a good backup, or the named one. There is at least one.
+    pub fn with_backups(&self, location: &Location, named: Option<&str>) -> Result<Vec<Lineage>, Failure> {
         let mut found = self.survey(location)?;
         found.retain(|found| !found.named(named).is_empty());
         if found.is_empty() {

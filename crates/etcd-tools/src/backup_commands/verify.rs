@@ -4,7 +4,7 @@ use clap::Args;
 use kontiki_backups::verification::Verification;
 use kontiki_cli::Failure;
 use kontiki_cli::output::print_text;
-use kontiki_etcd_recovery::histories::History;
+use kontiki_etcd_recovery::lineages::Lineage;
 use kontiki_etcd_recovery::plan::ranges;
 use kontiki_etcd_recovery::repository::Backup;
 use kontiki_etcd_recovery::{BackupError, save, segment};
@@ -28,15 +28,15 @@ pub struct VerifyArgs {
 /// Checks the files, and prints a line for each backup and each problem.
 pub fn run(args: &VerifyArgs) -> Result<(), Failure> {
     let (mut problems, location) = (0, args.source.location()?);
-    let mut histories = args.source.with_backups(&location, args.backup.as_deref())?;
+    let mut lineages = args.source.with_backups(&location, args.backup.as_deref())?;
     if args.all {
-        for place in args.source.tenants(&location)? {
-            histories.extend(kontiki_etcd_recovery::histories::histories(&place, None).map_err(Failure::caused_by)?);
+        for destination in args.source.tenants(&location)? {
+            lineages.extend(kontiki_etcd_recovery::lineages::lineages(&destination, None).map_err(Failure::caused_by)?);
         }
     } else {
         args.source.mention_tenants(&location)?;
     }
-    for found in histories {
+    for found in lineages {
         let mut backups = found.named(args.backup.as_deref());
         if !args.all && args.backup.is_none() {
             // Changes follow only scheduled backups, so the newest of them is needed, too.
@@ -52,7 +52,7 @@ pub fn run(args: &VerifyArgs) -> Result<(), Failure> {
     }
 }
 
-fn check(found: &History, backups: &[Backup]) -> Result<usize, Failure> {
+fn check(found: &Lineage, backups: &[Backup]) -> Result<usize, Failure> {
     let repository = &found.repository;
     let mut verification = Verification::default();
     let ranges = ranges(backups, &found.segments);

@@ -98,7 +98,7 @@ impl Saving {
             return Ok(());
         }
         self.file.sync_all().map_err(|error| failed("sync", &self.part, &error))?;
-        self.keep_other_history()?;
+        self.keep_other_lineage()?;
         fs::rename(&self.part, &self.path).map_err(|error| failed("rename", &self.part, &error))?;
         self.whole = true;
         let parent = directory_of(&self.path);
@@ -108,13 +108,13 @@ impl Saving {
 
     /// Renames the former file unless the new one continues it. The cluster may have lost data, and that file may be the only
     /// way to get it back. A refusal would stop the backups of a cluster that was restored on purpose.
-    fn keep_other_history(&self) -> Result<(), Failure> {
+    fn keep_other_lineage(&self) -> Result<(), Failure> {
         let Some((former, new)) = snapshot_header(&self.path).zip(snapshot_header(&self.part)) else { return Ok(()) };
         let revisions = u64::try_from(new.revision.saturating_sub(former.revision)).ok();
         let grown = revisions.zip(new.index.checked_sub(former.index));
         let continues = grown.is_some_and(|(revisions, entries)| revisions <= entries.saturating_add(BUMP_MIN));
         // A cluster that is founded again with the same flags has the same ID, and soon passes the former revision.
-        let other_history = snapshot_history(&self.path).filter(|id| snapshot_history(&self.part) != Some(*id));
+        let other_history = snapshot_lineage(&self.path).filter(|id| snapshot_lineage(&self.part) != Some(*id));
         if continues && former.cluster_id == new.cluster_id && other_history.is_none() {
             return Ok(());
         }
@@ -157,7 +157,7 @@ fn snapshot_header(path: &Path) -> Option<SnapshotHeader> {
 }
 
 /// The history of such a snapshot, if it names one.
-fn snapshot_history(path: &Path) -> Option<HistoryId> {
+fn snapshot_lineage(path: &Path) -> Option<HistoryId> {
     SnapshotHeader::history_at_start_of(&start(path)?)
 }
 

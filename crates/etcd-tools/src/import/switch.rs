@@ -19,7 +19,7 @@ use rustix::fs::{Access, access};
 
 /// The paths in a data directory.
 #[derive(Debug)]
-pub struct Places {
+pub struct Paths {
     /// The data directory.
     pub dir: PathBuf,
     /// `member`, or the directory that it links to.
@@ -34,14 +34,14 @@ pub struct Places {
     links_log: bool,
 }
 
-impl Places {
+impl Paths {
     /// The paths in this directory.
-    pub fn of(dir: &Path, wal_dir: Option<&Path>) -> Places {
+    pub fn of(dir: &Path, wal_dir: Option<&Path>) -> Paths {
         let member = linked_member(dir).unwrap_or_else(|| dir.join("member"));
         let usual = member.join("wal").canonicalize().ok();
         let given = wal_dir.filter(|wal_dir| usual.is_none() || wal_dir.canonicalize().ok() != usual);
         let linked = usual.filter(|_| given.is_none() && member.join("wal").is_symlink());
-        Places {
+        Paths {
             dir: dir.to_owned(),
             importing: beside(&member, ".importing"),
             aside: beside(&member, ".etcd"),

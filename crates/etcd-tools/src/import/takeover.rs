@@ -20,14 +20,14 @@ use serde_json::json;
 use sha2::{Digest, Sha256};
 
 use super::ImportArgs;
-use super::switch::{Places, is_etcds};
+use super::switch::{Paths, is_etcds};
 use super::takeover_report::Report;
 use crate::etcd::{Error, load, replay};
 
 /// Takes over the etcd in this directory, and prints the report.
 pub fn run(args: &ImportArgs, dir: &Path) -> Result<(), Failure> {
     refuse_store_dir(dir)?;
-    let source = Places::of(dir, args.wal_dir.as_deref());
+    let source = Paths::of(dir, args.wal_dir.as_deref());
     let text = match (take_over(args, &source)?, args.write_out) {
         (Some(report), Form::Simple) => report.text(),
         (Some(report), Form::Json) => format!("{}\n", report.json()),
@@ -44,7 +44,7 @@ pub fn run(args: &ImportArgs, dir: &Path) -> Result<(), Failure> {
 }
 
 /// None if an earlier run has done it.
-fn take_over(args: &ImportArgs, source: &Places) -> Result<Option<Report>, Error> {
+fn take_over(args: &ImportArgs, source: &Paths) -> Result<Option<Report>, Error> {
     if source.is_switched() {
         source.finish()?;
     }
@@ -56,7 +56,7 @@ fn take_over(args: &ImportArgs, source: &Places) -> Result<Option<Report>, Error
         return Ok(None);
     }
     let mut directory = Directory::open(member, &log)?;
-    let into = args.into.as_ref().map(|dir| Places::of(dir, None));
+    let into = args.into.as_ref().map(|dir| Paths::of(dir, None));
     into.iter().try_for_each(refuse_content)?;
     let target = into.as_ref().unwrap_or(source);
     let (place, left_behind) = (NewDirectory::at(&target.dir), target.left_behind());
@@ -84,7 +84,7 @@ fn take_over(args: &ImportArgs, source: &Places) -> Result<Option<Report>, Error
     Ok(Some(Report { aside: into.is_none().then(|| source.aside.clone()), ..report }))
 }
 
-fn not_etcds(source: &Places) -> FileError {
+fn not_etcds(source: &Paths) -> FileError {
     let what = if source.is_switched() {
         "this is a Kontiki data directory, and it contains no etcd files"
     } else if is_etcds(&source.dir) {
@@ -97,7 +97,7 @@ fn not_etcds(source: &Places) -> FileError {
 }
 
 /// A new directory may have only what an interrupted run has left.
-fn refuse_content(into: &Places) -> Result<(), FileError> {
+fn refuse_content(into: &Paths) -> Result<(), FileError> {
     let entries = kontiki_world::directory_content(&into.dir).map_err(FileError::io("read", &into.dir))?;
     if entries.iter().any(|entry| entry.path() != into.importing) {
         return Err(FileError::unusable(
@@ -109,7 +109,7 @@ fn refuse_content(into: &Places) -> Result<(), FileError> {
 }
 
 /// Writes the new member beside its final place.
-fn build(directory: &mut Directory, wanted: Option<&str>, target: &Places) -> Result<Report, Error> {
+fn build(directory: &mut Directory, wanted: Option<&str>, target: &Paths) -> Result<Report, Error> {
     let start = Instant::now();
     let mut loader = load::load(&directory.database, &directory.meta, &target.importing)?;
     let requests = replay::replay(directory, &mut loader)?;

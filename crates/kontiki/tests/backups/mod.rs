@@ -11,7 +11,7 @@ use crate::support::{Cluster, PATIENCE, http_get, run};
 mod accounts;
 mod archives;
 mod credentials;
-mod histories;
+mod lineages;
 pub mod mock;
 mod moments;
 mod s3;

@@ -5,10 +5,10 @@ pub mod authority;
 mod cluster;
 mod embed;
 mod etcd;
+mod health;
 mod program;
 mod rows;
 mod sharded;
-mod verdict;
 
 /// A module for each row, with a test for each product.
 macro_rules! for_all_products {

@@ -28,7 +28,7 @@ pub struct Counts {
 }
 
 /// Gives orders at random until the time is over.
-pub async fn steer(client: Client, mut random: Random, until: Instant) -> Result<(), String> {
+pub async fn administer(client: Client, mut random: Random, until: Instant) -> Result<(), String> {
     while Instant::now() < until {
         // Many orders are refused, for example a merge of a large range, or a move to a store that is away.
         let _ = timeout(ORDER_TIMEOUT, order(&client, &mut random)).await;

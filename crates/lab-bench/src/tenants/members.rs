@@ -40,9 +40,13 @@ impl Members {
         match etcd {
             None => members.spawn()?,
             Some(etcd) => {
-                for seat in &members.plan.seats {
+                for assignment in &members.plan.assignments {
                     let mut command = Command::new(etcd);
-                    command.args(members.flags(seat)).stdout(Stdio::null()).stderr(Stdio::null()).kill_on_drop(true);
+                    command
+                        .args(members.flags(assignment))
+                        .stdout(Stdio::null())
+                        .stderr(Stdio::null())
+                        .kill_on_drop(true);
                     members
                         .of_etcd
                         .push(command.spawn().map_err(|error| format!("--etcd {}: {error}", etcd.display()))?);
@@ -55,29 +59,34 @@ impl Members {
         Ok(members)
     }
 
-    fn flags(&self, seat: &MemberPorts) -> Vec<String> {
-        let peers: Vec<_> = self.plan.seats.iter().map(|seat| format!("{}={}", seat.name, seat.peer_url())).collect();
+    fn flags(&self, assignment: &MemberPorts) -> Vec<String> {
+        let peers: Vec<_> = self
+            .plan
+            .assignments
+            .iter()
+            .map(|assignment| format!("{}={}", assignment.name, assignment.peer_url()))
+            .collect();
         vec![
-            format!("--name={}", seat.name),
-            format!("--data-dir={}", seat.data_dir(self.directory.path()).display()),
-            format!("--listen-client-urls={}", seat.client_url()),
-            format!("--advertise-client-urls={}", seat.client_url()),
-            format!("--listen-peer-urls={}", seat.peer_url()),
-            format!("--initial-advertise-peer-urls={}", seat.peer_url()),
+            format!("--name={}", assignment.name),
+            format!("--data-dir={}", assignment.data_dir(self.directory.path()).display()),
+            format!("--listen-client-urls={}", assignment.client_url()),
+            format!("--advertise-client-urls={}", assignment.client_url()),
+            format!("--listen-peer-urls={}", assignment.peer_url()),
+            format!("--initial-advertise-peer-urls={}", assignment.peer_url()),
             format!("--initial-cluster={}", peers.join(",")),
         ]
     }
 
     /// Starts the members of this program that do not run, which are the last ones.
     pub fn spawn(&mut self) -> Result<(), String> {
-        let missing = self.plan.seats.iter().skip(self.processes.len());
-        let started: Result<Vec<_>, _> = missing.map(|seat| Process::start(&self.flags(seat))).collect();
+        let missing = self.plan.assignments.iter().skip(self.processes.len());
+        let started: Result<Vec<_>, _> = missing.map(|assignment| Process::start(&self.flags(assignment))).collect();
         self.processes.extend(started.map_err(|error| format!("cannot start a member: {error}"))?);
         Ok(())
     }
 
     pub fn urls(&self) -> Vec<String> {
-        self.plan.seats.iter().map(MemberPorts::client_url).collect()
+        self.plan.assignments.iter().map(MemberPorts::client_url).collect()
     }
 
     pub fn pids(&self) -> Vec<u32> {

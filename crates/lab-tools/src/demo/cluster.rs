@@ -26,13 +26,13 @@ const AGAIN: Duration = Duration::from_millis(20);
 
 /// All members, running or not.
 pub struct Cluster {
-    seats: Vec<Occupied>,
+    slots: Vec<Slot>,
     links: Links,
 }
 
-/// A place in the cluster, and its member while that is running.
-struct Occupied {
-    seat: MemberPorts,
+/// A member's port assignment and flags, and its process while it is running.
+struct Slot {
+    assignment: MemberPorts,
     data_dir: PathBuf,
     /// The flags of the member, except for the port where it listens for the others.
     flags: Vec<String>,
@@ -123,35 +123,39 @@ impl Summary {
 impl Cluster {
     /// Starts every member of the plan.
     pub async fn start(directory: &Path, plan: &Plan) -> Result<Cluster, DemoError> {
-        let peers: Vec<String> = plan.seats.iter().map(|seat| format!("{}={}", seat.name, seat.peer_url())).collect();
+        let peers: Vec<String> = plan
+            .assignments
+            .iter()
+            .map(|assignment| format!("{}={}", assignment.name, assignment.peer_url()))
+            .collect();
         let log = directory.join("demo.log");
-        let occupied = |seat: &MemberPorts| Occupied {
+        let slot_for = |assignment: &MemberPorts| Slot {
             flags: vec![
-                format!("--name={}", seat.name),
-                format!("--data-dir={}", seat.data_dir(directory).display()),
-                format!("--listen-client-urls={}", seat.client_url()),
-                format!("--advertise-client-urls={}", seat.client_url()),
-                format!("--initial-advertise-peer-urls={}", seat.peer_url()),
+                format!("--name={}", assignment.name),
+                format!("--data-dir={}", assignment.data_dir(directory).display()),
+                format!("--listen-client-urls={}", assignment.client_url()),
+                format!("--advertise-client-urls={}", assignment.client_url()),
+                format!("--initial-advertise-peer-urls={}", assignment.peer_url()),
                 format!("--initial-cluster={}", peers.join(",")),
                 "--initial-cluster-token=kontiki-demo".to_owned(),
                 "--console=write".to_owned(),
                 "--log-format=console".to_owned(),
                 format!("--log-outputs={}", log.display()),
             ],
-            data_dir: seat.data_dir(directory),
-            channel: Endpoint::from_shared(seat.client_url())
+            data_dir: assignment.data_dir(directory),
+            channel: Endpoint::from_shared(assignment.client_url())
                 .expect("the address of a port is valid")
                 .connect_timeout(STATUS_TIMEOUT)
                 .connect_lazy(),
-            seat: seat.clone(),
+            assignment: assignment.clone(),
             member: None,
             paused: false,
             status: None,
         };
-        let seats: Vec<Occupied> = plan.seats.iter().map(occupied).collect();
-        let mut cluster = Cluster { links: Links::new(seats.len()), seats };
-        for index in 0..cluster.seats.len() {
-            let name = cluster.seats[index].seat.name.clone();
+        let slots: Vec<Slot> = plan.assignments.iter().map(slot_for).collect();
+        let mut cluster = Cluster { links: Links::new(slots.len()), slots };
+        for index in 0..cluster.slots.len() {
+            let name = cluster.slots[index].assignment.name.clone();
             cluster.begin(index).await.map_err(|problem| DemoError::Member { name, problem })?;
         }
         Ok(cluster)
@@ -159,21 +163,21 @@ impl Cluster {
 
     /// Starts the process of a member.
     async fn begin(&mut self, index: usize) -> Result<(), String> {
-        let seat = &mut self.seats[index];
-        let port = seat.seat.peer_port;
+        let slot = &mut self.slots[index];
+        let port = slot.assignment.peer_port;
         let inner = free_port().map_err(|error| error.to_string())?;
         let door = self.links.open(index, port, inner).await;
         let door = door.map_err(|error| format!("cannot listen on port {port} ({error})"))?;
         let listen = format!("--listen-peer-urls=http://127.0.0.1:{inner}");
-        let flags: Vec<String> = seat.flags.iter().cloned().chain([listen]).collect();
+        let flags: Vec<String> = slot.flags.iter().cloned().chain([listen]).collect();
         let process = Process::start(&flags).map_err(|error| format!("cannot start the process ({error})"))?;
-        (seat.member, seat.paused) = (Some(Member { process, _door: door }), false);
+        (slot.member, slot.paused) = (Some(Member { process, _door: door }), false);
         Ok(())
     }
 
     /// Waits until every member serves clients.
     pub async fn until_ready(&mut self) -> Result<(), DemoError> {
-        let channels: Vec<Channel> = self.seats.iter().map(|seat| seat.channel.clone()).collect();
+        let channels: Vec<Channel> = self.slots.iter().map(|slot| slot.channel.clone()).collect();
         let mut all_ready = std::pin::pin!(join_all(channels.into_iter().map(until_ready)));
         let mut attempts = STARTS_MAX;
         let ready = loop {
@@ -184,7 +188,7 @@ impl Cluster {
             // A free port that was chosen may be the end of another connection a moment later. The process gives its reason only
             // as text, so it is started again for any reason: a lasting one comes back at once, and is then reported.
             attempts -= 1;
-            let again = self.seats.iter().position(|seat| seat.seat.name == name);
+            let again = self.slots.iter().position(|slot| slot.assignment.name == name);
             let Some(index) = again.filter(|_| attempts > 0) else {
                 break Err(DemoError::Member { name, problem });
             };
@@ -198,23 +202,23 @@ impl Cluster {
 
     /// Waits until the process of a member ends by itself. Returns the member's name and the reason.
     pub async fn ended(&mut self) -> (String, String) {
-        let running = self.seats.iter_mut().enumerate();
+        let running = self.slots.iter_mut().enumerate();
         let mut endings: FuturesUnordered<_> = running
-            .filter_map(|(index, seat)| {
-                let process = &mut seat.member.as_mut()?.process;
+            .filter_map(|(index, slot)| {
+                let process = &mut slot.member.as_mut()?.process;
                 Some(async move { (index, process.ended().await) })
             })
             .collect();
         let Some((index, reason)) = endings.next().await else { return std::future::pending().await };
         drop(endings);
-        let seat = &mut self.seats[index];
-        (seat.member, seat.status, seat.paused) = (None, None, false);
-        (seat.seat.name.clone(), reason)
+        let slot = &mut self.slots[index];
+        (slot.member, slot.status, slot.paused) = (None, None, false);
+        (slot.assignment.name.clone(), reason)
     }
 
     /// Client URLs of all members.
     pub fn endpoints(&self) -> Vec<String> {
-        self.seats.iter().map(|seat| seat.seat.client_url()).collect()
+        self.slots.iter().map(|slot| slot.assignment.client_url()).collect()
     }
 
     /// Finds the member that `2`, `m2` or `leader` refers to.
@@ -224,31 +228,31 @@ impl Cluster {
             return self.find(&leader);
         }
         let named = |name: &str| name == which || name.strip_prefix('m') == Some(which);
-        self.seats.iter().position(|seat| named(&seat.seat.name)).ok_or_else(|| {
-            format!("there is no member {which:?}: type a number from 1 to {}, or leader", self.seats.len())
+        self.slots.iter().position(|slot| named(&slot.assignment.name)).ok_or_else(|| {
+            format!("there is no member {which:?}: type a number from 1 to {}, or leader", self.slots.len())
         })
     }
 
     /// Does something to a member, and says what was done.
     pub async fn act(&mut self, index: usize, action: Action) -> Result<String, String> {
-        let name = self.seats[index].seat.name.clone();
+        let name = self.slots[index].assignment.name.clone();
         let done = match action {
             Action::Start => {
-                if self.seats[index].member.is_some() {
+                if self.slots[index].member.is_some() {
                     return Err(format!("{name} is already running"));
                 }
                 self.begin(index).await.map_err(|problem| format!("{name}: {problem}"))?;
                 tokio::select! {
-                    () = until_ready(self.seats[index].channel.clone()) => {}
+                    () = until_ready(self.slots[index].channel.clone()) => {}
                     () = sleep(STATUS_TIMEOUT * 4) => {} // without a majority it waits for the others
                     (name, reason) = self.ended() => return Err(format!("{name} exited: {reason}")),
                 }
                 "is running again"
             }
             Action::Kill | Action::Stop => {
-                let seat = &mut self.seats[index];
-                let member = seat.member.take().ok_or_else(|| format!("{name} is already stopped"))?;
-                (seat.status, seat.paused) = (None, false);
+                let slot = &mut self.slots[index];
+                let member = slot.member.take().ok_or_else(|| format!("{name} is already stopped"))?;
+                (slot.status, slot.paused) = (None, false);
                 if action == Action::Kill {
                     member.process.kill().await;
                     "was killed"
@@ -258,10 +262,10 @@ impl Cluster {
                 }
             }
             Action::Pause | Action::Resume => {
-                let seat = &mut self.seats[index];
-                let member = seat.member.as_ref().ok_or_else(|| format!("{name} is stopped"))?;
-                seat.paused = action == Action::Pause;
-                if seat.paused {
+                let slot = &mut self.slots[index];
+                let member = slot.member.as_ref().ok_or_else(|| format!("{name} is stopped"))?;
+                slot.paused = action == Action::Pause;
+                if slot.paused {
                     member.process.pause();
                     "is paused"
                 } else {
@@ -283,7 +287,7 @@ impl Cluster {
 
     /// Ends all members at the same time. Data that is deleted afterwards need not be saved.
     pub async fn end(&mut self, keeps_data: bool) {
-        let members = self.seats.iter_mut().filter_map(|seat| seat.member.take());
+        let members = self.slots.iter_mut().filter_map(|slot| slot.member.take());
         let end = async |member: Member| match keeps_data {
             true => member.process.stop().await,
             false => member.process.kill().await,
@@ -293,13 +297,13 @@ impl Cluster {
 
     /// Asks every member for its state.
     pub async fn look(&mut self) {
-        join_all(self.seats.iter_mut().map(async |seat| {
-            let responds = seat.member.is_some() && !seat.paused;
-            seat.status = if responds { status(seat.channel.clone()).await } else { None };
+        join_all(self.slots.iter_mut().map(async |slot| {
+            let responds = slot.member.is_some() && !slot.paused;
+            slot.status = if responds { status(slot.channel.clone()).await } else { None };
         }))
         .await;
-        for (index, seat) in self.seats.iter().enumerate() {
-            seat.status.iter().filter_map(|status| status.header).for_each(|header| {
+        for (index, slot) in self.slots.iter().enumerate() {
+            slot.status.iter().filter_map(|status| status.header).for_each(|header| {
                 self.links.know(header.member_id, index);
             });
         }
@@ -307,11 +311,11 @@ impl Cluster {
 
     /// The state of every member.
     pub fn rows(&self) -> Vec<Row> {
-        let row = |(index, seat): (usize, &Occupied)| Row {
-            name: seat.seat.name.clone(),
-            role: match &seat.status {
-                _ if seat.member.is_none() => "stopped",
-                _ if seat.paused => "paused",
+        let row = |(index, slot): (usize, &Slot)| Row {
+            name: slot.assignment.name.clone(),
+            role: match &slot.status {
+                _ if slot.member.is_none() => "stopped",
+                _ if slot.paused => "paused",
                 _ if self.links.is_cut(index) => "cut off",
                 None => "starting",
                 Some(status) if leads(status) => "leader",
@@ -319,19 +323,19 @@ impl Cluster {
                 Some(status) if status.leader != 0 => "follower",
                 Some(_) => "leaderless",
             },
-            term: seat.status.as_ref().map_or(0, |status| status.raft_term),
-            client_url: seat.seat.client_url(),
-            data_dir: seat.data_dir.clone(),
-            process: seat.member.as_ref().and_then(|member| member.process.id()),
-            paused: seat.paused,
+            term: slot.status.as_ref().map_or(0, |status| status.raft_term),
+            client_url: slot.assignment.client_url(),
+            data_dir: slot.data_dir.clone(),
+            process: slot.member.as_ref().and_then(|member| member.process.id()),
+            paused: slot.paused,
             cut: self.links.is_cut(index),
         };
-        self.seats.iter().enumerate().map(row).collect()
+        self.slots.iter().enumerate().map(row).collect()
     }
 
     /// The state of the cluster in one line.
     pub fn summary(&self) -> Summary {
-        let statuses = || self.seats.iter().filter_map(|seat| Some((&seat.seat.name, seat.status.as_ref()?)));
+        let statuses = || self.slots.iter().filter_map(|slot| Some((&slot.assignment.name, slot.status.as_ref()?)));
         let newest = statuses().max_by_key(|(_, status)| (status.raft_term, leads(status)));
         let leader = newest.map(|(_, status)| status.leader).filter(|leader| *leader != 0);
         let is_leader = |status: &StatusResponse| Some(member_id(status)) == leader;
@@ -340,8 +344,8 @@ impl Cluster {
             term: newest.map_or(0, |(_, status)| status.raft_term),
             commit: statuses().map(|(_, status)| status.raft_index).max().unwrap_or(0),
             applied: statuses().map(|(_, status)| status.raft_applied_index).min().unwrap_or(0),
-            running: self.seats.iter().filter(|seat| seat.member.is_some() && !seat.paused).count(),
-            members: self.seats.len(),
+            running: self.slots.iter().filter(|slot| slot.member.is_some() && !slot.paused).count(),
+            members: self.slots.len(),
         }
     }
 }

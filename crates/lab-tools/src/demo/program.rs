@@ -57,7 +57,7 @@ impl Start<'_> {
     fn by_name(&self) -> Option<String> {
         let name = self.typed.file_name()?;
         let path = (self.variable)("PATH")?;
-        let found = std::env::split_paths(&path).map(|folder| folder.join(name)).find(|file| file.is_file())?;
+        let found = std::env::split_paths(&path).map(|directory| directory.join(name)).find(|file| file.is_file())?;
         self.is_this(&found).then(|| quoted(&name.to_string_lossy()))
     }
 

@@ -21,6 +21,7 @@ use crate::{errors, metrics};
 const WAITING_BLOBS: usize = 2;
 
 /// The header of the response to `Maintenance.Snapshot` with the ID of the cluster's history, in hexadecimal.
+#[doc(alias = "lineage")]
 pub const HISTORY_HEADER: &str = "kontiki-history";
 /// The header with the number of tenants that a snapshot of the default one does not contain, if there are any.
 pub const TENANTS_HEADER: &str = "kontiki-tenants";

@@ -219,7 +219,7 @@ fn show(host: &Host, record: &Record, members: &[Member]) -> Value {
         "delayed_requests": replica.delayed,
         "recent_requests": replica.recent_requests,
         "backup_trouble": replica.backup_trouble,
-        "trouble": replica.trouble.or(replica.port_trouble).or_else(|| replica.is_mending.then(|| "its replica is being repaired".to_owned())),
+        "trouble": replica.trouble.or(replica.port_trouble).or_else(|| replica.is_repairing.then(|| "its replica is being repaired".to_owned())),
     })
 }
 

@@ -292,7 +292,7 @@ pub(super) enum BackupsCommand {
         #[arg(long, value_name = "DESTINATION")]
         to: Option<String>,
         #[command(flatten)]
-        place: DestinationArgs,
+        destination: DestinationArgs,
         /// Take a full backup that does not depend on earlier backups
         #[arg(long)]
         full: bool,
@@ -335,7 +335,7 @@ pub(super) struct SourceArgs {
     #[arg(long, value_name = "ID")]
     pub cluster: Option<u64>,
     #[command(flatten)]
-    pub place: DestinationArgs,
+    pub destination: DestinationArgs,
 }
 
 /// What is restored. By default, the latest state.

@@ -140,7 +140,7 @@ impl Cluster {
         self.client.call(Request::Placement(request)).await.map_err(failed)
     }
 
-    pub async fn steer(&self, order: Steer) -> Result<Response, Failure> {
+    pub async fn administer(&self, order: Steer) -> Result<Response, Failure> {
         self.client.call(Request::Steer(order)).await.map_err(failed)
     }
 

@@ -60,7 +60,7 @@ pub async fn create(cluster: &Cluster, name: &str, limits: &LimitArgs) -> Result
             );
         }
     }
-    let Response::Number(id) = cluster.steer(Steer::CreateKeyspace(name.to_owned())).await? else {
+    let Response::Number(id) = cluster.administer(Steer::CreateKeyspace(name.to_owned())).await? else {
         return Err(unexpected());
     };
     let limits = limit(cluster, u32::try_from(id).map_err(|_| unexpected())?, limits).await?;

@@ -1,12 +1,13 @@
 //! `kontiki ranges`: the commands with which operators watch and steer a sharded store.
 //!
-//! - [`status`] shows the cluster, and [`steer`] changes its ranges and stores;
+//! - [`status`] shows the cluster, and [`administration`] changes its ranges and stores;
 //! - [`data`] reads and writes keys, and [`locks`] shows and ends transactions;
 //! - [`backup`] saves and restores everything, and [`recover`] goes on after a lost majority.
 //!
 //! Each command returns an [`Answer`], which has both forms of the output.
 
 mod access;
+mod administration;
 mod answer;
 mod args;
 mod backup;
@@ -19,7 +20,6 @@ mod locks;
 mod progress;
 mod recover;
 mod status;
-mod steer;
 mod watch;
 mod zones;
 
@@ -58,22 +58,22 @@ async fn answer(args: &RangesArgs) -> Result<Answer, Failure> {
         Command::Zones { prefer, prefer_none: false } if prefer.is_empty() => zones::list(&open().await?).await,
         Command::Zones { prefer, .. } => zones::prefer(&open().await?, prefer).await,
         Command::Locate { key, form } => status::locate(&open().await?, key, form).await,
-        Command::Split { keys, form } => steer::split(&open().await?, keys, form).await,
-        Command::Merge { range, wait } => steer::merge(&open().await?, RangeId(*range), *wait).await,
+        Command::Split { keys, form } => administration::split(&open().await?, keys, form).await,
+        Command::Merge { range, wait } => administration::merge(&open().await?, RangeId(*range), *wait).await,
         Command::Move { range, from, to, wait } => {
-            steer::move_replica(&open().await?, RangeId(*range), StoreId(*from), StoreId(*to), *wait).await
+            administration::move_replica(&open().await?, RangeId(*range), StoreId(*from), StoreId(*to), *wait).await
         }
         Command::Lead { range, store, wait } => {
-            steer::lead(&open().await?, RangeId(*range), StoreId(*store), *wait).await
+            administration::lead(&open().await?, RangeId(*range), StoreId(*store), *wait).await
         }
-        Command::Drain { store, wait } => steer::drain(&open().await?, StoreId(*store), *wait).await,
-        Command::Undrain { store } => steer::undrain(&open().await?, StoreId(*store)).await,
-        Command::Remove { store, wait } => steer::remove(&open().await?, StoreId(*store), *wait).await,
+        Command::Drain { store, wait } => administration::drain(&open().await?, StoreId(*store), *wait).await,
+        Command::Undrain { store } => administration::undrain(&open().await?, StoreId(*store)).await,
+        Command::Remove { store, wait } => administration::remove(&open().await?, StoreId(*store), *wait).await,
         Command::Recover { stores, accept_loss } => {
             recover::run(&open().await?, &stores.iter().copied().map(StoreId).collect(), *accept_loss).await
         }
-        Command::Balance { switch } => steer::balance(&open().await?, *switch == Switch::On).await,
-        Command::Replicas { number } => steer::replicas(&open().await?, *number).await,
+        Command::Balance { switch } => administration::balance(&open().await?, *switch == Switch::On).await,
+        Command::Replicas { number } => administration::replicas(&open().await?, *number).await,
         Command::Keyspace(KeyspaceCommand::List) => Ok(keyspaces::list(&open().await?).await),
         Command::Keyspace(KeyspaceCommand::Create { name, limits }) => {
             keyspaces::create(&open().await?, name, limits).await

@@ -7,7 +7,7 @@ use std::time::Duration;
 use kontiki_cli::Failure;
 use kontiki_cli::output::gotext::size;
 use kontiki_cli::output::table::Table;
-use kontiki_health::{State, Verdict, exact_size, runbooks};
+use kontiki_health::{ClusterHealth, State, exact_size, runbooks};
 use kontiki_shards::health::Health;
 use kontiki_shards::{ClusterStatus, Level, Placement, Policy, RangeInfo, Span, StoreId, StoreState, StoreStatus};
 use kontiki_tikv::operator::findings::{self, Finding, count};
@@ -54,7 +54,7 @@ fn is_member(store: &StoreStatus) -> bool {
     store.info.state != StoreState::Removed
 }
 
-fn summary(status: &ClusterStatus, verdict: &Verdict) -> String {
+fn summary(status: &ClusterStatus, verdict: &ClusterHealth) -> String {
     let members = status.stores.iter().filter(|store| is_member(store));
     let (up, all) = (members.clone().filter(|store| store.is_up).count(), members.count() as u64);
     let moving = if status.moving > 0 { format!(" ({} moving)", status.moving) } else { String::new() };

@@ -102,7 +102,7 @@ pub struct StoreArgs {
     #[arg(long, value_name = "DURATION", value_parser = time::<200>)]
     pub request_timeout: Option<Duration>,
     #[command(flatten, next_help_heading = "Location")]
-    pub place: PlaceArgs,
+    pub labels: LabelArgs,
 
     #[command(flatten, next_help_heading = "Ranges (use the same values on all stores)")]
     pub ranges: RangeArgs,
@@ -117,7 +117,7 @@ pub struct StoreArgs {
 
 /// The labels of a store.
 #[derive(Args, Debug)]
-pub struct PlaceArgs {
+pub struct LabelArgs {
     /// Availability zone of this store. Each range's replicas are spread across zones, so a cluster in three zones
     /// survives a zone outage
     #[arg(long, value_name = "NAME", value_parser = label)]
@@ -191,7 +191,7 @@ pub struct LogArgs {
 impl StoreArgs {
     /// What the store says about itself.
     pub fn profile(&self) -> Result<Profile, String> {
-        let (mut profile, PlaceArgs { zone, rack, host }) = (Profile::default(), &self.place);
+        let (mut profile, LabelArgs { zone, rack, host }) = (Profile::default(), &self.labels);
         for (level, label) in Level::ALL.into_iter().zip([zone, rack, host]) {
             label.iter().try_for_each(|label| profile.labels.set(level, label))?;
         }

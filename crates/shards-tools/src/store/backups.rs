@@ -65,7 +65,7 @@ impl BackupArgs {
         .as_ref()
     }
 
-    /// Checks them, without contacting the place. `None` if there are no backups.
+    /// Checks them, without contacting the destination. `None` if there are no backups.
     pub fn schedule(&self, data_dir: &Path, warnings: &mut Vec<String>) -> Result<Option<Schedule>, String> {
         let usual = |flag: &str| match flag {
             "backup-interval" => "1h".to_owned(),

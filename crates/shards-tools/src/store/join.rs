@@ -39,7 +39,7 @@ pub struct Contacts {
     cluster: Mutex<Option<Arc<Remote>>>,
     tls: Option<Arc<Connector>>,
     /// True if this store knows who its clients are.
-    can_enforce_rights: bool,
+    can_enforce_permissions: bool,
 }
 
 impl Contacts {
@@ -49,7 +49,7 @@ impl Contacts {
         ports: &Ports,
         tls: Option<Arc<Connector>>,
         waiting: watch::Receiver<Waiting>,
-        can_enforce_rights: bool,
+        can_enforce_permissions: bool,
     ) -> Result<Contacts, String> {
         let urls = given.iter().map(|text| address("join", text, tls.is_some(), "cert-file"));
         let mut urls = urls.collect::<Result<Vec<Url>, String>>()?;
@@ -68,7 +68,7 @@ impl Contacts {
             ));
         }
         let own = own.iter().map(Url::to_string).collect();
-        Ok(Contacts { urls, own, waiting, cluster: Mutex::default(), tls, can_enforce_rights })
+        Ok(Contacts { urls, own, waiting, cluster: Mutex::default(), tls, can_enforce_permissions })
     }
 
     /// Tells a store with data, and the stores of its `--join`, if they belong to different clusters. If they do not, it hears where
@@ -119,7 +119,7 @@ impl Contacts {
             let status = remote.call(None, Request::Placement(Placement::Cluster)).await?;
             // It would end a moment after it has joined, and leave its replicas behind.
             let rights = Request::Placement(Placement::Settings(Policy::span_of_rights()));
-            if !self.can_enforce_rights
+            if !self.can_enforce_permissions
                 && self.tls.is_some()
                 && matches!(remote.call(None, rights).await?, Response::Settings(_, rights) if !rights.is_empty())
             {

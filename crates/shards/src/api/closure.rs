@@ -4,6 +4,7 @@ use crate::api::RESTORE_MARK;
 
 /// The key of a setting that exists until a cluster that several stores found together has its replicas. The value is the
 /// number of these stores, in decimal digits.
+#[doc(alias = "bootstrap")]
 pub const FOUNDING_MARK: &[u8] = b"/kontiki/founding";
 
 /// Why a cluster serves no keys.
@@ -16,6 +17,7 @@ pub enum Closure {
          store listed in --join is running. If a store is permanently lost, add another store or lower the replication \
          factor with `kontiki ranges replicas`"
     )]
+    #[doc(alias = "bootstrap")]
     Founding,
     /// Reads would miss keys, and the restore would overwrite what is written.
     #[error("a restore has not finished: if it was interrupted, run the same restore command again")]

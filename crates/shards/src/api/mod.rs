@@ -6,11 +6,11 @@ mod discontinuity;
 mod error;
 mod extended;
 mod holds;
+mod permissions;
 mod policy;
 mod range;
 mod request;
 mod response;
-mod rights;
 mod scope;
 mod span;
 mod warning;
@@ -23,6 +23,7 @@ pub use error::Error;
 pub use extended::{ChangesRequest, Claim, ExtendedRequest, ExtendedResponse, Page};
 pub(crate) use extended::{Position, Resolved};
 pub use holds::{Hold, SafePoints};
+pub use permissions::{Right, Rights};
 pub use policy::{Decision, KeyspaceLimits, Policy, Profile};
 pub use range::{Column, Descriptor, Epoch, Plan, RangeId, RangeInfo, Target};
 pub use request::{
@@ -30,7 +31,6 @@ pub use request::{
     RESTORE_MARK, Raw, RawPut, Request, Space, Steer,
 };
 pub use response::{Checksum, Response, Row, Setting};
-pub use rights::{Right, Rights};
 pub use scope::Scope;
 pub use span::Span;
 pub use warning::Warning;

@@ -14,9 +14,9 @@ use kontiki_txn::Timestamp;
 use crate::api::cluster::{StoreId, StoreInfo, StoreState};
 use crate::api::discontinuity::Discontinuity;
 use crate::api::holds::Hold;
+use crate::api::permissions::{Right, Rights};
 use crate::api::request::Placement;
 use crate::api::response::Setting;
-use crate::api::rights::{Right, Rights};
 use crate::api::scope::Scope;
 use crate::api::span::Span;
 use crate::api::zones::{Labels, Level};
@@ -148,6 +148,7 @@ impl Policy {
 
     /// The keys of the settings that grant rights.
     #[must_use]
+    #[doc(alias = "permissions")]
     pub fn span_of_rights() -> Span {
         Span::with_prefix(format!("{PREFIX}right/").as_bytes())
     }

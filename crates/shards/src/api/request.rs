@@ -157,6 +157,7 @@ pub enum Placement {
 
 /// An order of an operator.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[doc(alias("administer", "administration"))]
 pub enum Steer {
     /// `Number`, the ID of the new store. The same token always gets the same one.
     Join {

@@ -34,6 +34,7 @@ pub enum Warning {
     /// The disk of a store is full, so its ranges take no new data.
     DiskFull { store: StoreId },
     /// A store has damaged rows of these ranges, and has not fetched them from another one.
+    #[doc(alias("corrupt", "corruption"))]
     RowsDamaged { store: StoreId, ranges: Vec<RangeId> },
     /// The replica of a store has other rows than another one, and no majority shows which is right.
     ReplicasDiffer { store: StoreId, range: RangeId },

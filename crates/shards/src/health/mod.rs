@@ -12,7 +12,7 @@ use crate::{Client, Closure, ClusterStatus, Placement, RangeInfo, Request, Respo
 use crate::{StoreId, StoreInfo, StoreLoad, StoreState, StoreStatus};
 use futures_util::future::{BoxFuture, join_all, join3};
 use kontiki_health::runbooks::{attach, sharded, split};
-use kontiki_health::{Condition, Group, Member, Observation, Product, Remedy, State, Trouble, Verdict, judge};
+use kontiki_health::{ClusterHealth, Condition, Group, Member, Observation, Product, Remedy, State, Trouble, judge};
 
 use crate::api::{Policy, Survival};
 use crate::findings::{self, Finding};
@@ -46,7 +46,7 @@ pub struct Health {
     pub ranges: Vec<RangeInfo>,
     /// The problems come first.
     pub findings: Vec<Finding>,
-    pub verdict: Verdict,
+    pub verdict: ClusterHealth,
     /// Of the stores that the cluster relies on.
     pub conditions: BTreeMap<StoreId, Condition>,
     /// Empty if placement has not answered.
@@ -107,7 +107,7 @@ impl Health {
         health
     }
 
-    /// The page of the manual for the action of the verdict.
+    /// The page of the manual for the action of the health status.
     #[must_use]
     pub fn runbook(&self) -> Option<&str> {
         let has_stalled_disk = self.conditions.values().any(|condition| *condition == Condition::DiskHangs);

@@ -67,6 +67,7 @@ pub enum NodeError {
     Storage(String),
     /// The identity is damaged, or files that it names are missing.
     #[error("the data in {} is corrupt: {reason}. To replace the store, {REPLACE}", .dir.display())]
+    #[doc(alias("corrupt", "corruption"))]
     Damaged {
         /// The data directory.
         dir: PathBuf,

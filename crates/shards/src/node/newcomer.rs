@@ -12,7 +12,7 @@ use super::join::{Applicant, Setback, save};
 use super::options::{NodeOptions, Waiting};
 use super::reception::{Claim, Reception};
 use crate::api::StoreId;
-use crate::founding::{NextStep, Standing};
+use crate::bootstrap::{NextStep, Standing};
 use crate::service::Service;
 
 /// The pause after the first attempt. It doubles up to the second value.

@@ -12,7 +12,7 @@ use kontiki_tls::{Acceptor, Connector};
 use tokio::sync::watch;
 
 use crate::api::{Profile, StoreId};
-use crate::founding::Standing;
+use crate::bootstrap::Standing;
 use crate::service::Service;
 use crate::settings::Settings;
 
@@ -69,6 +69,7 @@ pub struct NodeOptions {
     pub waiting: watch::Sender<Waiting>,
     /// A new store founds no cluster before it has listened this long for stores that look for one of theirs at its address.
     /// They try twice in a second.
+    #[doc(alias = "bootstrap")]
     pub listen_before_founding: Duration,
     /// Use the data even if other stores know that it is an older copy: see [`Store::open_older_copy`](crate::Store::open_older_copy).
     pub accept_older_data: bool,

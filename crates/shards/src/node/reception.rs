@@ -11,9 +11,9 @@ use kontiki_transport::{Identity, Listener, Options, Screening, Stranger, Transp
 
 use super::options::PeerTls;
 use crate::api::StoreId;
+use crate::foreign_stores::{MEMORY, printable};
 use crate::greeting::Greeting;
 use crate::lock::lock;
-use crate::strangers::{MEMORY, printable};
 
 /// A cluster looks for one of its stores at this address.
 #[derive(Clone, Debug)]

@@ -30,7 +30,7 @@ impl Core {
     }
 
     /// Removes the mark of the founding once the first range and placement have their voters here. Nothing splits before.
-    pub async fn finish_founding(&self) {
+    pub async fn finish_bootstrap(&self) {
         if self.closure() != Some(Closure::Founding) {
             return;
         }

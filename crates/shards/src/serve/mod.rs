@@ -1,5 +1,6 @@
 //! Carries out requests. They run in the tasks of their callers, and need no runtime.
 
+mod administration;
 mod admission;
 mod backup;
 pub mod blockers;
@@ -20,7 +21,6 @@ pub mod reshape;
 mod resolved;
 pub mod routing;
 pub mod safe_points;
-mod steering;
 mod time;
 mod txn;
 mod waiting;
@@ -40,7 +40,7 @@ impl Core {
         let _counted = self.requests.enter(1, REQUESTS_MAX)?;
         let deadline = self.deadline();
         let only_looks = matches!(request, Request::Placement(Placement::Cluster) | Request::Counters);
-        if let Some(reason) = self.strangers.refusal(|| self.now()).filter(|_| !only_looks) {
+        if let Some(reason) = self.foreign_stores.refusal(|| self.now()).filter(|_| !only_looks) {
             return Err(Error::Unavailable(reason));
         }
         match request {
@@ -58,7 +58,7 @@ impl Core {
                 self.operate(target, &operation).await
             }
             Request::Placement(request) => Box::pin(self.placement(request, deadline)).await,
-            Request::Steer(order) => Box::pin(self.steer(order, deadline)).await,
+            Request::Steer(order) => Box::pin(self.administer(order, deadline)).await,
             Request::Backup(step) => Box::pin(self.backup(step, deadline)).await,
             Request::Waits => Ok(self.lock_waits()),
             Request::Counters => Ok(Response::Counters(Box::new(self.counters()))),
@@ -68,7 +68,7 @@ impl Core {
     pub async fn call_extended(&self, request: ExtendedRequest) -> Result<ExtendedResponse, Error> {
         // These calls mostly wait, so they do not count among the requests, which would make the store look busy.
         let _counted = self.extended_requests.enter(1, REQUESTS_MAX)?;
-        if let Some(reason) = self.strangers.refusal(|| self.now()).or_else(|| Some(self.closure()?.to_string())) {
+        if let Some(reason) = self.foreign_stores.refusal(|| self.now()).or_else(|| Some(self.closure()?.to_string())) {
             return Err(Error::Unavailable(reason));
         }
         match request {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::api::{Error, StoreId, Warning};
 use crate::clocks::Time;
-use crate::lives::{self, Mark};
+use crate::incarnations::{self, Mark};
 use crate::lock::lock;
 use crate::serve::core::Core;
 use crate::serve::routing::RequestContext;
@@ -55,14 +55,14 @@ impl Core {
 
     /// Looks at what another store has seen of this one. If the data directory is outdated, the store ends, and this is false.
     pub fn check_past(&self, marks: &[(StoreId, Mark)]) -> bool {
-        let mut lives = lock(&self.lives);
+        let mut incarnations = lock(&self.incarnations);
         let seen = marks.iter().find(|(store, _)| *store == self.id());
-        let is_disproved = seen.is_some_and(|(_, mark)| lives.is_disproved_by(*mark, &self.storage));
-        let is_current = !lives.is_outdated();
-        drop(lives);
+        let is_disproved = seen.is_some_and(|(_, mark)| incarnations.is_disproved_by(*mark, &self.storage));
+        let is_current = !incarnations.is_outdated();
+        drop(incarnations);
         if is_disproved {
             let shared = Arc::clone(&self.shared);
-            self.save_then(move || shared.end(format!("store {}: {}", shared.id(), lives::OUTDATED)));
+            self.save_then(move || shared.end(format!("store {}: {}", shared.id(), incarnations::OUTDATED)));
         }
         is_current
     }

@@ -15,8 +15,8 @@ pub enum Kind {
     Garbage = b'g',
     /// The incarnation of a replica that has returned to this store.
     Incarnation = b'i',
-    /// The lives of this store, and what it has seen of those of the others.
-    Lives = b'l',
+    /// The incarnations of this store, and the marks that it has recorded for the other stores.
+    StoreIncarnations = b'l',
     /// This store was told to force placement, and has not completed that.
     Takeover = b'p',
     /// The bounds, members and layout of a replica.
@@ -49,8 +49,8 @@ pub fn totals() -> Vec<u8> {
     Kind::Totals.key(&[])
 }
 
-pub fn lives() -> Vec<u8> {
-    Kind::Lives.key(&[])
+pub fn store_incarnations() -> Vec<u8> {
+    Kind::StoreIncarnations.key(&[])
 }
 
 pub fn takeover() -> Vec<u8> {

@@ -6,18 +6,18 @@ use bytes::Bytes;
 
 use crate::api::{StoreId, StoreState, Warning};
 use crate::bug::{self, planted};
+use crate::foreign_stores::printable;
 use crate::greeting::Greeting;
 use crate::lock::lock;
 use crate::replica::Mismatch;
 use crate::store::Store;
-use crate::strangers::printable;
 
 impl Store {
     /// What this store has noticed about clocks, other clusters and its files. Each store has its own list.
     #[must_use]
     pub fn warnings(&self) -> Vec<Warning> {
         let refuses = self.refusal().map(|_| Warning::RefusesClients { store: self.id() });
-        let mut warnings = self.0.strangers.warnings(self.0.now());
+        let mut warnings = self.0.foreign_stores.warnings(self.0.now());
         warnings.extend(refuses.into_iter().chain(self.0.clock_warnings()));
         if self.0.are_files_gone.get().is_some_and(|are_gone| are_gone()) {
             warnings.push(Warning::FilesGone { store: self.id() });
@@ -61,7 +61,7 @@ impl Store {
     /// Why this store refuses clients, if it does. It then only tells the state of its cluster.
     #[must_use]
     pub fn refusal(&self) -> Option<String> {
-        self.0.strangers.refusal(|| self.0.now())
+        self.0.foreign_stores.refusal(|| self.0.now())
     }
 
     /// Milliseconds since 1970 by the clocks of the cluster; the earliest if they disagree. `None` after a start or a jump of this
@@ -77,7 +77,7 @@ impl Store {
         let stores = self.0.stores.borrow().clone();
         let present = stores.into_iter().filter(|known| known.state != StoreState::Removed);
         let addresses = present.map(|known| (known.id, known.peer_url)).collect();
-        let marks = lock(&self.0.lives).others();
+        let marks = lock(&self.0.incarnations).others();
         Greeting::Store { cluster: self.cluster(), store: self.id(), addresses, marks }.encode()
     }
 
@@ -87,7 +87,7 @@ impl Store {
     pub fn read_greeting(&self, peer: StoreId, address: &str, greeting: &[u8]) -> bool {
         let cluster = match Greeting::decode(greeting) {
             Some(Greeting::Store { cluster, store, marks, .. }) if cluster == self.cluster() => {
-                self.0.strangers.has_returned(store);
+                self.0.foreign_stores.has_returned(store);
                 return self.0.check_past(&marks);
             }
             Some(Greeting::Store { cluster, .. }) => Some(cluster),
@@ -132,6 +132,6 @@ impl Store {
     }
 
     fn note(&self, warning: Warning, refuses_clients: bool) {
-        self.0.strangers.note(warning, refuses_clients, self.0.now());
+        self.0.foreign_stores.note(warning, refuses_clients, self.0.now());
     }
 }

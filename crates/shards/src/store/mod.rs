@@ -39,6 +39,7 @@ pub struct Setup {
     /// This store with its present addresses. They are recorded in placement if they have changed.
     pub store: StoreInfo,
     /// True for the store that founded the cluster, at every start.
+    #[doc(alias = "bootstrap")]
     pub founder: bool,
     /// The disk.
     pub disk: Arc<dyn Disk>,

@@ -10,7 +10,7 @@ use kontiki_txn::Fault;
 
 use crate::api::{Column, Epoch, FOUNDING_MARK, RangeId, RangeInfo, StoreInfo, StoreState};
 use crate::command::Update;
-use crate::lives::{self, Lives};
+use crate::incarnations::{self, Incarnations};
 use crate::lock::lock;
 use crate::machine::Machine;
 use crate::placement::Table;
@@ -20,7 +20,7 @@ use crate::serve::core::Core;
 use crate::shared::StoreContext;
 use crate::storage::{Layout, Storage, Unusable};
 use crate::store::{Opened, Setup, Store, recovery};
-use crate::{strangers, upkeep};
+use crate::{foreign_stores, upkeep};
 
 /// What only a [`Node`](crate::Node) can ask for.
 #[derive(Clone, Copy, Default)]
@@ -66,14 +66,14 @@ impl Store {
                 dir.join("state").display()
             )));
         }
-        let lives = Lives::begin(&storage, entropy.draw(), accepts_older.then(|| clock.time_of_day_ms()))
+        let incarnations = Incarnations::begin(&storage, entropy.draw(), accepts_older.then(|| clock.time_of_day_ms()))
             .map_err(|fault| storage.unusable(fault))?;
-        if lives.is_outdated() {
-            return Err(Unusable { reason: format!("store {}: {}", store.id, lives::OUTDATED), damaged: true });
+        if incarnations.is_outdated() {
+            return Err(Unusable { reason: format!("store {}: {}", store.id, incarnations::OUTDATED), damaged: true });
         }
         let mut engine = Engine::new(NodeId(store.id.0), log, settings.for_engine(), clock.now());
         engine.let_groups_sleep(settings.election_timeout() / 10, entropy.draw());
-        let shared = Arc::new(StoreContext::new((cluster, store), settings, clock, entropy, (storage, lives)));
+        let shared = Arc::new(StoreContext::new((cluster, store), settings, clock, entropy, (storage, incarnations)));
         if !is_new {
             lock(&shared.clocks).begin_probation(shared.now());
         }
@@ -85,8 +85,8 @@ impl Store {
         let empty = || Arc::new(Replica::new(RangeId::PLACEMENT, FIRST_INCARNATION, None, shared.now()));
         let placement = Arc::clone(shared.registry().replicas.entry(RangeId::PLACEMENT).or_insert_with(empty));
         add_replicas(&shared, &mut engine, recovered)?;
-        if lock(&shared.lives).refuses_clients() {
-            shared.strangers.refuse_until(shared.now() + strangers::AFTER_START);
+        if lock(&shared.incarnations).refuses_clients() {
+            shared.foreign_stores.refuse_until(shared.now() + foreign_stores::AFTER_START);
         }
         let core = Arc::new(Core::new(shared, engine.orders(), placement));
         Ok(Opened { engine, inbox: Arc::clone(&core.inbox), tasks: upkeep::tasks(&core), store: Store(core) })

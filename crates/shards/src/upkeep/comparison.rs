@@ -1,5 +1,5 @@
-//! Compares the [clock](crate::clocks) and the [past](crate::lives) of this store with what the others know, through the leader
-//! of placement.
+//! Compares the [clock](crate::clocks) and the [past](crate::incarnations) of this store with what the others know,
+//! through the leader of placement.
 
 use std::mem::discriminant;
 use std::sync::Arc;
@@ -17,9 +17,9 @@ pub async fn run(core: Arc<Core>) {
     loop {
         let began = core.now();
         compare(&core).await;
-        let refuses_clients = core.strangers.refusal(|| core.now()).is_some();
-        lock(&core.lives).set_refuses_clients(refuses_clients);
-        if lock(&core.lives).advance(&core.storage) {
+        let refuses_clients = core.foreign_stores.refusal(|| core.now()).is_some();
+        lock(&core.incarnations).set_refuses_clients(refuses_clients);
+        if lock(&core.incarnations).advance(&core.storage) {
             core.save_then(|| ());
         }
         log_changes(&core, &mut logged);
@@ -37,12 +37,15 @@ pub async fn run(core: Arc<Core>) {
 async fn compare(core: &Core) {
     let (own, deadline) = (core.id(), core.now() + core.settings.election_timeout());
     let reading = lock(&core.clocks).read(core.now(), core.clock.time_of_day_ms());
-    let question = Question::Compare(own, reading, lock(&core.lives).own());
+    let question = Question::Compare(own, reading, lock(&core.incarnations).own());
     let reports = match core.ask(&core.placement, &question, deadline).await {
         Some(Answer::Compared(reports, marks)) => {
             core.check_past(&marks);
-            let mut lives = lock(&core.lives);
-            marks.into_iter().filter(|(store, _)| *store != own).for_each(|(store, mark)| lives.witness(store, mark));
+            let mut incarnations = lock(&core.incarnations);
+            marks
+                .into_iter()
+                .filter(|(store, _)| *store != own)
+                .for_each(|(store, mark)| incarnations.witness(store, mark));
             Some(reports)
         }
         _ if core.time().is_some_and(|time| time.agreed().is_some()) && !core.has_wrong_clock(own) => None,

@@ -82,7 +82,7 @@ async fn compare_one(core: &Core, replica: &Replica) -> Option<()> {
             ?digests,
             "consistency check failed: this replica's data differs from other replicas"
         );
-        core.found_damage.notify_one();
+        core.found_corruption.notify_one();
     }
     Some(())
 }

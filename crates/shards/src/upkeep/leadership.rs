@@ -23,7 +23,7 @@ pub async fn run(core: Arc<Core>) {
     loop {
         core.pause(interval.min(election) / 2).await;
         let is_cut_off = core.now() >= lock(&core.heard).0.max(core.started) + silence_max;
-        let is_unfit = core.has_wrong_clock(core.id()) || core.strangers.refusal(|| core.now()).is_some();
+        let is_unfit = core.has_wrong_clock(core.id()) || core.foreign_stores.refusal(|| core.now()).is_some();
         if !is_cut_off && !is_unfit || planted(bug::UNFIT_LEADER_STAYS) {
             (next_round, backoff) = (core.now(), 1);
         } else if core.now() >= next_round && hand_over(&core, is_cut_off, backoff).await {

@@ -71,7 +71,7 @@ pub async fn run(core: Arc<Core>) {
         }
         // Readers can ring as fast as they fail.
         core.pause(core.settings.engine.tick).await;
-        before(&*core.clock, core.now() + core.settings.report_interval, core.found_damage.notified()).await;
+        before(&*core.clock, core.now() + core.settings.report_interval, core.found_corruption.notified()).await;
     }
 }
 

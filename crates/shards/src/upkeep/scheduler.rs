@@ -44,7 +44,7 @@ pub async fn run(core: Arc<Core>) {
         if core.is_taking_over.load(Relaxed) {
             continue;
         }
-        core.finish_founding().await;
+        core.finish_bootstrap().await;
         let led =
             core.placement.state().led_by(core.id()).map(|record| (record.configuration.clone(), record.applied.term));
         let heard = lock(&core.heard).0;

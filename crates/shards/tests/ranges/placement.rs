@@ -11,7 +11,7 @@ async fn timestamps_grow_over_restarts_of_every_store() {
     // They are a day ahead of the clocks, as after a restore from a machine whose clock was wrong.
     let mut newest = Timestamp::of_millis(cluster.client.timestamp().await.unwrap().physical() + 86_400_000);
     cluster
-        .steer(Steer::Restore { timestamp: newest, safe_point: Timestamp::ZERO, keyspaces: Vec::new() })
+        .administer(Steer::Restore { timestamp: newest, safe_point: Timestamp::ZERO, keyspaces: Vec::new() })
         .await
         .unwrap();
     for store in cluster.stores.ids() {
@@ -33,7 +33,7 @@ async fn settings_and_keyspaces_are_kept_and_wrong_orders_are_explained() {
     ask(&cluster, Placement::PutSetting("b".into(), "2".into())).await.unwrap();
     ask(&cluster, Placement::DeleteSettings(Span::new("a", "b"))).await.unwrap();
     for _ in 0..2 {
-        assert_eq!(cluster.steer(Steer::CreateKeyspace("files".to_owned())).await, Ok(Response::Number(1)));
+        assert_eq!(cluster.administer(Steer::CreateKeyspace("files".to_owned())).await, Ok(Response::Number(1)));
         cluster.stores.restart(StoreId(1)).await.unwrap();
     }
     let Ok(Response::Settings(4, settings)) = ask(&cluster, Placement::Settings(Span::default())).await else {

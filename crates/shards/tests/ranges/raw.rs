@@ -30,7 +30,7 @@ async fn values_expire_and_are_then_deleted() {
 #[tokio::test]
 async fn a_client_with_old_knowledge_is_told_where_to_go() {
     let cluster = Cluster::start(3, settings()).await;
-    cluster.steer(Steer::Balance(false)).await.unwrap();
+    cluster.administer(Steer::Balance(false)).await.unwrap();
     let whole = cluster.ranges().await.remove(0);
     cluster.split(key(5)).await;
     let parts = cluster.ranges().await;

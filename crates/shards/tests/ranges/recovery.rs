@@ -52,7 +52,7 @@ async fn a_forced_range_waits_for_the_rest_of_its_recovery_even_after_a_restart(
     cluster.assert_has(0..10).await;
 
     let other = cluster.stores.add().await.unwrap();
-    cluster.steer(Steer::Replicas(2)).await.unwrap();
+    cluster.administer(Steer::Replicas(2)).await.unwrap();
     until("a replica is planned", async || cluster.ranges().await[0].plan.voters.is_some()).await;
     // Many rounds, in each of which the leader would add it.
     tokio::time::sleep(10 * settings().report_interval).await;

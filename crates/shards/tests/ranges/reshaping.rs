@@ -52,7 +52,7 @@ async fn a_range_with_many_requests_is_split_between_them() {
 #[tokio::test]
 async fn a_replica_returns_to_a_store_that_has_had_it_also_over_restarts() {
     let mut cluster = Cluster::start(4, settings()).await;
-    cluster.steer(Steer::Balance(false)).await.unwrap();
+    cluster.administer(Steer::Balance(false)).await.unwrap();
     until("nothing moves", async || cluster.status().await.moving == 0).await;
     let range = cluster.ranges().await.remove(0).descriptor;
     let (mut from, mut to) =
@@ -62,14 +62,14 @@ async fn a_replica_returns_to_a_store_that_has_had_it_also_over_restarts() {
         // A move is given up if the replica that was at its target before has answered the leader. Then it is ordered again.
         until("it has moved", async || {
             if cluster.status().await.moving == 0 {
-                drop(cluster.steer(Steer::Move { range: range.id, from, to }).await);
+                drop(cluster.administer(Steer::Move { range: range.id, from, to }).await);
             }
             cluster.stores.store(from).replicas().is_empty()
         })
         .await;
         cluster.stores.restart(to).await.unwrap();
         until("it leads", async || {
-            drop(cluster.steer(Steer::Lead(range.id, to)).await);
+            drop(cluster.administer(Steer::Lead(range.id, to)).await);
             cluster.stores.store(to).replicas().iter().any(|replica| replica.leads)
         })
         .await;
@@ -102,7 +102,9 @@ async fn the_replicas_of_a_dead_store_are_replaced() {
     cluster.fill(0..60).await;
     cluster.at(b"", Operation::Split((1..6).map(|part| key(part * 10)).collect())).await.unwrap();
     let dead = StoreId(1);
-    assert!(matches!(cluster.steer(Steer::Remove(dead)).await, Err(Error::Invalid(text)) if text.contains("drain")));
+    assert!(
+        matches!(cluster.administer(Steer::Remove(dead)).await, Err(Error::Invalid(text)) if text.contains("drain"))
+    );
     cluster.stores.stop(dead).await;
     until("nothing is left on it", async || {
         let status = cluster.status().await;
@@ -111,8 +113,8 @@ async fn the_replicas_of_a_dead_store_are_replaced() {
             && !status.placement.descriptor.voters.contains(&dead)
     })
     .await;
-    cluster.steer(Steer::Drain(dead)).await.unwrap();
-    cluster.steer(Steer::Remove(dead)).await.unwrap();
+    cluster.administer(Steer::Drain(dead)).await.unwrap();
+    cluster.administer(Steer::Remove(dead)).await.unwrap();
     cluster.stores.stop(StoreId(2)).await;
     cluster.assert_has(0..60).await;
 }
@@ -122,11 +124,12 @@ async fn a_range_that_was_split_right_after_its_snapshot_is_there_after_a_restar
     // Reports are so rare that no checkpoint is made in the meantime.
     let rare = Settings { report_interval: Duration::from_millis(300), ..settings() };
     let (mut cluster, range, first, second) = (Cluster::start(1, rare).await, RangeId::FIRST, StoreId(1), StoreId(2));
-    cluster.steer(Steer::Balance(false)).await.unwrap();
-    cluster.steer(Steer::Replicas(1)).await.unwrap();
+    cluster.administer(Steer::Balance(false)).await.unwrap();
+    cluster.administer(Steer::Replicas(1)).await.unwrap();
     cluster.fill(0..20).await;
     cluster.stores.add().await.unwrap();
-    until("it may move", async || cluster.steer(Steer::Move { range, from: first, to: second }).await.is_ok()).await;
+    until("it may move", async || cluster.administer(Steer::Move { range, from: first, to: second }).await.is_ok())
+        .await;
     until("it has moved", async || cluster.stores.store(first).replicas().is_empty()).await;
     cluster.split(key(10)).await;
     cluster.fill(20..25).await;

@@ -57,7 +57,7 @@ impl Cluster {
         *status
     }
 
-    pub async fn steer(&self, order: Steer) -> Result<Response, Error> {
+    pub async fn administer(&self, order: Steer) -> Result<Response, Error> {
         self.client.call(Request::Steer(order)).await
     }
 

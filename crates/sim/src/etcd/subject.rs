@@ -263,10 +263,10 @@ fn unreadable(at: Duration, member: NodeId, error: &dyn std::error::Error) -> Vi
 
 /// Opens the files of a member.
 pub(super) fn open(birth: &Birth, options: Options) -> Result<Opened, StartFailure> {
-    kontiki_store::open(options, surroundings(birth)).map_err(|error| refusal(birth.member, &error))
+    kontiki_store::open(options, environment(birth)).map_err(|error| refusal(birth.member, &error))
 }
 
-pub(crate) fn surroundings(birth: &Birth) -> Surroundings {
+pub(crate) fn environment(birth: &Birth) -> Surroundings {
     Surroundings {
         disk: birth.disk.clone(),
         clock: birth.clock.clone(),

@@ -227,7 +227,7 @@ fn left_over(cluster: &Cluster<Tenants>, member: NodeId, kept: &BTreeSet<u64>) -
 
 /// One line about a replica.
 fn describe_replica(host: &Host, id: u64, name: &str) -> String {
-    let Replica { leader, configuration, is_open, is_mending, trouble, .. } = host.replica(id);
+    let Replica { leader, configuration, is_open, is_repairing, trouble, .. } = host.replica(id);
     let (voters, learners) = (&configuration.voters, &configuration.learners);
-    format!("{name} ({id:x}) {leader:?} {voters:?} {learners:?}, open {is_open}, mending {is_mending}, {trouble:?}")
+    format!("{name} ({id:x}) {leader:?} {voters:?} {learners:?}, open {is_open}, mending {is_repairing}, {trouble:?}")
 }

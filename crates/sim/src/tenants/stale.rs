@@ -20,7 +20,7 @@ const PROBES_MAX: usize = 3;
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Seen {
     process: Scope,
-    is_mending: bool,
+    is_repairing: bool,
     leads: bool,
     /// Another member that also believes it leads.
     rival: Option<NodeId>,
@@ -62,7 +62,7 @@ fn look(world: &World) -> Replicas {
         for record in host.records().into_iter().filter(|record| record.state == State::Serving) {
             let replica = host.replica(record.id);
             let leads = replica.leader == Some(member.0);
-            let seen = Seen { process, is_mending: replica.is_mending, leads, rival: None };
+            let seen = Seen { process, is_repairing: replica.is_repairing, leads, rival: None };
             replicas.insert((record.name.clone(), member), seen);
         }
     }
@@ -76,8 +76,8 @@ fn look(world: &World) -> Replicas {
 
 /// The mark of the change that makes a replica worth asking, if there was one.
 fn suspicion(before: Seen, now: Seen) -> Option<&'static str> {
-    if now.is_mending != before.is_mending {
-        Some(if now.is_mending { "tenants: asked during repair" } else { "tenants: asked after repair" })
+    if now.is_repairing != before.is_repairing {
+        Some(if now.is_repairing { "tenants: asked during repair" } else { "tenants: asked after repair" })
     } else if now.process != before.process {
         Some("tenants: asked after restart")
     } else if now.rival.is_some() && now.rival != before.rival {

@@ -13,7 +13,7 @@ use kontiki_world::DirectoryLock;
 
 use super::world::{Resident, SharedWorld, World};
 use super::{backups, clients, stale};
-use crate::etcd::subject::{options, refusal, surroundings};
+use crate::etcd::subject::{environment, options, refusal};
 use crate::executor::Spawner;
 use crate::marks::SharedMarks;
 use crate::observation::End;
@@ -101,7 +101,7 @@ impl Subject for Tenants {
             memory_bytes_max: Arc::new(AtomicU64::new(self.memory_bytes)),
             idle_timeout_ms: Arc::new(AtomicU64::new(self.idle.as_millis() as u64)),
             open_after_write: Duration::ZERO, // so that tenants become dormant many times in a run
-            surroundings: surroundings(&birth),
+            environment: environment(&birth),
             spawn: Arc::new(move |task| spawner.spawn_in(scope, task)),
         };
         let mut parts = Host::open(options).map_err(|error| refusal(member, &error))?;

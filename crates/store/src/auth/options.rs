@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use super::jwt::Jwt;
 use super::passwords::Passwords;
+use crate::environment::Surroundings;
 use crate::error::StartError;
-use crate::surroundings::Surroundings;
 
 /// Limits of bcrypt's cost, and etcd's default.
 const COSTS: std::ops::RangeInclusive<u32> = 4..=31;
@@ -44,15 +44,15 @@ pub(crate) struct Settings {
 
 impl Settings {
     /// For a tenant. Its tokens are always simple ones, which are rows of its own state: a signed one would be valid in all tenants.
-    pub(crate) fn for_tenant(&self, surroundings: &Surroundings) -> Settings {
-        Settings { authority: Authority::Simple, passwords: self.passwords.sibling(surroundings) }
+    pub(crate) fn for_tenant(&self, environment: &Surroundings) -> Settings {
+        Settings { authority: Authority::Simple, passwords: self.passwords.sibling(environment) }
     }
 
     /// Reads the options.
     ///
     /// # Errors
     /// If `--auth-token` is invalid, or if its keys cannot be read.
-    pub(crate) fn new(options: &AuthOptions, surroundings: &Surroundings) -> Result<Settings, StartError> {
+    pub(crate) fn new(options: &AuthOptions, environment: &Surroundings) -> Result<Settings, StartError> {
         let wrong = |why: String| StartError::Configuration(format!("--auth-token={}: {why}", options.token));
         let authority = match options.token.split_once(',').unwrap_or((&options.token, "")) {
             ("simple", _) => Authority::Simple,
@@ -70,6 +70,6 @@ impl Settings {
             );
             COST_DEFAULT
         };
-        Ok(Settings { authority, passwords: Passwords::new(cost, surroundings) })
+        Ok(Settings { authority, passwords: Passwords::new(cost, environment) })
     }
 }

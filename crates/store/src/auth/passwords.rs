@@ -13,8 +13,8 @@ use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 use tokio::sync::{Semaphore, oneshot};
 
+use crate::environment::{Surroundings, Work};
 use crate::error::StoreError;
-use crate::surroundings::{Surroundings, Work};
 
 /// Most bytes of a password. bcrypt ignores the rest.
 const PASSWORD_BYTES_MAX: usize = 72;
@@ -50,28 +50,28 @@ impl fmt::Debug for Passwords {
 }
 
 impl Passwords {
-    pub(crate) fn new(cost: u32, surroundings: &Surroundings) -> Passwords {
+    pub(crate) fn new(cost: u32, environment: &Surroundings) -> Passwords {
         // Half of the cores, so that the other half can serve requests.
-        let turns = (surroundings.cores / 2).max(1);
+        let turns = (environment.cores / 2).max(1);
         Passwords {
             cost,
             turns: Arc::new(Semaphore::new(turns)),
             turns_waiting: Semaphore::new(WAITING_MAX),
             first: None,
-            aside: Arc::clone(&surroundings.aside),
+            aside: Arc::clone(&environment.aside),
             key: OnceLock::new(),
-            entropy: Arc::clone(&surroundings.entropy),
+            entropy: Arc::clone(&environment.entropy),
             remembered: Mutex::default(),
         }
     }
 
     /// For another tenant. It remembers its own passwords, and takes turns with this one.
-    pub(crate) fn sibling(&self, surroundings: &Surroundings) -> Passwords {
+    pub(crate) fn sibling(&self, environment: &Surroundings) -> Passwords {
         // One of a tenant's logins waits for a turn at a time, so many of them do not delay those of others.
         Passwords {
             turns: Arc::clone(&self.turns),
             first: Some(Semaphore::new(1)),
-            ..Passwords::new(self.cost, surroundings)
+            ..Passwords::new(self.cost, environment)
         }
     }
 

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 use kontiki_world::data_dir::is_store_dir;
 
-use super::places::Places;
+use super::paths::Paths;
 use crate::error::StartError;
 
 /// An empty file in the log's directory. If etcd is started there by mistake, it removes a log without any file `*.wal`
@@ -33,9 +33,9 @@ enum Left {
 
 /// Refuses a first start if there is data. If the directory belongs to a member, it only warns about files that etcd
 /// may have left there.
-pub fn check(data_dir: &Path, places: &Places) -> Result<(), StartError> {
-    if places.identity.symlink_metadata().is_ok() {
-        if let Ok(Some(Left::Etcd(path))) = in_log(&places.log, places) {
+pub fn check(data_dir: &Path, paths: &Paths) -> Result<(), StartError> {
+    if paths.identity.symlink_metadata().is_ok() {
+        if let Ok(Some(Left::Etcd(path))) = in_log(&paths.log, paths) {
             tracing::warn!(
                 path = %path.display(),
                 "found etcd files in this member's data directory. Kontiki ignores them, so if etcd ran on this \
@@ -45,28 +45,28 @@ pub fn check(data_dir: &Path, places: &Places) -> Result<(), StartError> {
         }
         return Ok(());
     }
-    match left(places)? {
-        Some(left) => Err(refusal(data_dir, places, left)),
+    match left(paths)? {
+        Some(left) => Err(refusal(data_dir, paths, left)),
         None => check_level(data_dir),
     }
 }
 
 /// Returns a file of etcd in a directory without a member of Kontiki. Files that cannot be read are ignored.
-pub fn etcds_file(places: &Places) -> Option<PathBuf> {
-    match left(places) {
-        Ok(Some(Left::Etcd(path))) if places.identity.symlink_metadata().is_err() => Some(path),
+pub fn etcds_file(paths: &Paths) -> Option<PathBuf> {
+    match left(paths) {
+        Ok(Some(Left::Etcd(path))) if paths.identity.symlink_metadata().is_err() => Some(path),
         _ => None,
     }
 }
 
 /// Finds what was left. If there is more, the first in the order of [`Left`] counts.
-fn left(places: &Places) -> Result<Option<Left>, StartError> {
+fn left(paths: &Paths) -> Result<Option<Left>, StartError> {
     let io = |path: &Path| {
         let path = path.to_owned();
         move |source| StartError::Io { action: "read", path, source }
     };
-    let in_member = in_member(&places.member).map_err(io(&places.member))?;
-    let in_log = in_log(&places.log, places).map_err(io(&places.log))?;
+    let in_member = in_member(&paths.member).map_err(io(&paths.member))?;
+    let in_log = in_log(&paths.log, paths).map_err(io(&paths.log))?;
     Ok(in_member.into_iter().chain(in_log).min())
 }
 
@@ -91,7 +91,7 @@ fn check_level(data_dir: &Path) -> Result<(), StartError> {
     )))
 }
 
-fn refusal(data_dir: &Path, places: &Places, left: Left) -> StartError {
+fn refusal(data_dir: &Path, paths: &Paths, left: Left) -> StartError {
     let dir = data_dir.display();
     StartError::Configuration(match left {
         Left::Etcd(path) => format!(
@@ -100,27 +100,27 @@ fn refusal(data_dir: &Path, places: &Places, left: Left) -> StartError {
              again. To copy from a running etcd instead, use `kontiki import --from`. If you no longer need the data, \
              move {} away and start this member again",
             path.display(),
-            if path.starts_with(&places.member) { places.member.display() } else { places.log.display() }
+            if path.starts_with(&paths.member) { paths.member.display() } else { paths.log.display() }
         ),
-        Left::Member(path) if path.starts_with(&places.member) => format!(
+        Left::Member(path) if path.starts_with(&paths.member) => format!(
             "data directory {dir} contains member data ({}), but the identity file {} is missing. Restore the identity \
              file from a backup of the directory. Without that file, this member cannot start from this directory: \
              remove the member from its cluster, move the directory away and add the member again, or restore a \
              snapshot",
             path.display(),
-            places.identity.display()
+            paths.identity.display()
         ),
         Left::Member(path) => format!(
             "data directory {dir} is new, but {} already contains a member's write-ahead log ({}): set --data-dir to \
              that member's data directory, or use an empty --wal-dir to start a new member",
-            places.log.display(),
+            paths.log.display(),
             path.display()
         ),
         Left::Unknown(path) => format!(
             "data directory {dir} contains unrecognized files ({}), possibly from another program or another version \
              of Kontiki. Use a different --data-dir, or move {} away if you do not need its contents",
             path.display(),
-            places.member.display()
+            paths.member.display()
         ),
     })
 }
@@ -143,8 +143,8 @@ fn in_member(member: &Path) -> io::Result<Option<Left>> {
 }
 
 /// Looks through the log's directory. If it was given with `--wal-dir`, it may contain other files.
-fn in_log(log: &Path, places: &Places) -> io::Result<Option<Left>> {
-    let is_own = log.starts_with(&places.member);
+fn in_log(log: &Path, paths: &Paths) -> io::Result<Option<Left>> {
+    let is_own = log.starts_with(&paths.member);
     let mut found = Vec::new();
     for entry in entries(log)?.into_iter().filter(|entry| entry.file_name() != NOT_ETCDS) {
         let path = entry.path();

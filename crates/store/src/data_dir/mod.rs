@@ -1,21 +1,21 @@
 //! The files of a data directory: which member it belongs to, and the state.
 
 mod content;
-mod history;
 mod identity;
 mod kept;
+mod lineage;
 mod ownership;
-mod places;
+mod paths;
 mod prepare;
 mod state_file;
 #[cfg(test)]
 mod tests;
 
 pub use content::{check, etcds_file};
-pub use history::{HistoryFile, HistoryId, HistoryName};
 pub use identity::{FirstMember, Identity, added_id, log_identity, member_id, read_text, replace_text};
 pub use kept::KeptFiles;
+pub use lineage::{HistoryId, LineageFile, LineageName};
 pub use ownership::{FOREIGN_STATE, FOREIGN_STATE_ADVICE, is_foreign_state};
-pub use places::{Places, UNFINISHED, lock, refuse_unfinished};
+pub use paths::{Paths, UNFINISHED, lock, refuse_unfinished};
 pub use prepare::{keep_etcd_out, make_familiar, prepare_directory};
 pub use state_file::StateDir;

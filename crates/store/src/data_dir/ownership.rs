@@ -1,7 +1,7 @@
 //! Whether a state file belongs to the data directory that it is in.
 //!
-//! People copy that single file, as they do with etcd's `db`. The log would then be applied to the keys of another history. The file
-//! does not name its cluster, but it has a configuration, and that records the members' disks.
+//! People copy that single file, as they do with etcd's `db`. The log would then be applied to the keys of another
+//! lineage. The file does not name its cluster, but it has a configuration, and that records the members' disks.
 
 use kontiki_raft::{Configuration, Index, NodeId};
 

@@ -79,7 +79,7 @@ fn files_for_etcd_and_its_scripts_are_made_or_left_out() {
     let names: Vec<_> =
         fs::read_dir(data_dir.join("member/wal")).unwrap().map(|entry| entry.unwrap().file_name()).collect();
     assert_eq!(names, ["this-is-the-data-of-kontiki-not-of-etcd.wal"]);
-    assert_eq!(etcds_file(&Places::of(&options)), None, "that file is no sign of etcd");
+    assert_eq!(etcds_file(&Paths::of(&options)), None, "that file is no sign of etcd");
 }
 
 /// What a first start says about these files below the data directory, with the log at `wal`.
@@ -87,8 +87,8 @@ fn found(files: &[&str], wal: Option<&str>) -> String {
     let dir = tempfile::tempdir().unwrap();
     let data_dir = dir.path().join("data");
     files.iter().for_each(|file| make(&dir.path().join(file)));
-    let places = Places::at(data_dir.join("member"), wal.map(|wal| dir.path().join(wal)));
-    let text = check(&data_dir, &places).map_or_else(|error| error.to_string(), |()| "new".to_owned());
+    let paths = Paths::at(data_dir.join("member"), wal.map(|wal| dir.path().join(wal)));
+    let text = check(&data_dir, &paths).map_or_else(|error| error.to_string(), |()| "new".to_owned());
     text.replace(&format!("{}/", dir.path().display()), "")
 }
 
@@ -149,23 +149,23 @@ fn what_was_left_is_named_by_its_owner_in_this_order() {
 #[test]
 fn only_a_directory_without_an_identity_can_be_etcds() {
     let dir = tempfile::tempdir().unwrap();
-    let places = Places::at(dir.path().join("member"), None);
-    assert_eq!(etcds_file(&places), None);
-    make(&places.member.join("snap/db"));
-    assert_eq!(etcds_file(&places), Some(places.member.join("snap/db")));
-    make(&places.log.join("0.wal"));
-    make(&places.identity);
-    assert_eq!(etcds_file(&places), None);
-    check(dir.path(), &places).unwrap(); // it only warns
+    let paths = Paths::at(dir.path().join("member"), None);
+    assert_eq!(etcds_file(&paths), None);
+    make(&paths.member.join("snap/db"));
+    assert_eq!(etcds_file(&paths), Some(paths.member.join("snap/db")));
+    make(&paths.log.join("0.wal"));
+    make(&paths.identity);
+    assert_eq!(etcds_file(&paths), None);
+    check(dir.path(), &paths).unwrap(); // it only warns
 }
 
 #[test]
 fn a_link_to_nowhere_is_no_directory_and_a_file_counts() {
     let dir = tempfile::tempdir().unwrap();
-    let places = Places::at(dir.path().join("member"), None);
-    fs::create_dir(&places.member).unwrap();
-    symlink("/nowhere/at/all", places.member.join("left")).unwrap();
-    let error = check(dir.path(), &places).unwrap_err().to_string();
+    let paths = Paths::at(dir.path().join("member"), None);
+    fs::create_dir(&paths.member).unwrap();
+    symlink("/nowhere/at/all", paths.member.join("left")).unwrap();
+    let error = check(dir.path(), &paths).unwrap_err().to_string();
     assert!(error.contains("member/left"), "{error}");
 }
 

@@ -10,11 +10,11 @@ use kontiki_log::{Finding as LogFinding, Inspection, LogError, Recovered, Seen, 
 use kontiki_raft::{Configuration, GroupId, Index, Term};
 
 use super::{InspectError, StoppedMember, describe};
+use crate::bootstrap;
 use crate::catalog::DIRECTORY;
 use crate::data_dir::{FOREIGN_STATE, FOREIGN_STATE_ADVICE, Identity, is_foreign_state, log_identity};
 use crate::entry::GROUP;
 use crate::error::StartError;
-use crate::founding;
 
 /// Most unreadable entries that are reported one by one.
 const UNREADABLE_MAX: u64 = 20;
@@ -147,7 +147,7 @@ pub fn check(
     check_fit(&member, &mut report, log.as_ref(), state)?;
     check_tenants(&member, identity.as_ref(), &mut report, progress)?;
     if let (Some(identity), Some((index, _)), Ok(Some(state))) = (identity, state, member.state())
-        && let Some((configuration, _)) = founding::decode_checkpoint(state.opaque())
+        && let Some((configuration, _)) = bootstrap::decode_checkpoint(state.opaque())
         && is_foreign_state(&identity, (Index(index), &configuration), || logged.into_iter().collect())
     {
         report.find(
@@ -175,7 +175,7 @@ fn check_tenants(
     let state = check_state(&directory, &mut part, progress)?;
     check_fit(&directory, &mut part, log.as_ref(), state)?;
     take(&mut part, "tenants");
-    // A folder whose group the log does not have, or has removed, is cleared at the next start.
+    // A directory whose group the log does not have, or has removed, is cleared at the next start.
     let is_tenant = |(id, group): &(&GroupId, &Recovered)| id.0 != DIRECTORY && !is_tombstone(&group.hard_state);
     let ids: Vec<u64> = log.iter().flatten().filter(is_tenant).map(|(id, _)| id.0).collect();
     for id in &ids {
@@ -202,7 +202,7 @@ fn check_identity(member: &StoppedMember, report: &mut CheckReport) -> Result<Op
             Ok(Some(identity))
         }
         Ok(None) => {
-            let what = format!("{}: the identity file is missing", member.places.identity.display());
+            let what = format!("{}: the identity file is missing", member.paths.identity.display());
             report.find(Severity::Fatal, what, REPLACE);
             Ok(None)
         }
@@ -222,12 +222,12 @@ fn check_log(
     report: &mut CheckReport,
     progress: &mut dyn FnMut(CheckStep),
 ) -> Result<Option<BTreeMap<GroupId, Recovered>>, InspectError> {
-    let missing = |source| InspectError::Io { action: "access", path: member.places.log.clone(), source };
-    if !member.disk.exists(&member.places.log).map_err(missing)? {
+    let missing = |source| InspectError::Io { action: "access", path: member.paths.log.clone(), source };
+    if !member.disk.exists(&member.paths.log).map_err(missing)? {
         return Ok(Some(BTreeMap::new())); // `check_fit` finds out if there should be one
     }
     let (mut segment, mut unreadable) = (0, Vec::new());
-    let inspected = inspect(member.disk.clone(), &member.places.log, &mut |seen| {
+    let inspected = inspect(member.disk.clone(), &member.paths.log, &mut |seen| {
         if seen.segment != segment {
             segment = seen.segment;
             progress(CheckStep::Log { segment });
@@ -277,7 +277,7 @@ fn take_log(member: &StoppedMember, identity: Option<&Identity>, inspection: Ins
         && found != own
     {
         let what =
-            format!("log: {} belongs to {found}, but the identity file specifies {own}", member.places.log.display());
+            format!("log: {} belongs to {found}, but the identity file specifies {own}", member.paths.log.display());
         report.find(Severity::Fatal, what, RIGHT_DIR);
     }
     let group = inspection.groups.get(&GROUP);
@@ -345,14 +345,14 @@ fn check_fit(
     state: Option<(u64, u64)>,
 ) -> Result<(), InspectError> {
     let Some(groups) = log else { return Ok(()) };
-    let path = &member.places.started;
+    let path = &member.paths.started;
     let io = |source| InspectError::Io { action: "access", path: path.clone(), source };
     let lived = member.disk.exists(path).map_err(io)?;
     let Some(group) = groups.get(&member.group) else {
         if lived || state.is_some_and(|(index, _)| index > 0) {
             let what = format!(
                 "log: {} is empty, but the member has already participated in its cluster",
-                member.places.log.display()
+                member.paths.log.display()
             );
             report.find(Severity::Fatal, what, LOG_GONE);
         }

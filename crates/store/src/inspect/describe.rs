@@ -10,7 +10,7 @@ use kontiki_raft::{Configuration, NodeId};
 
 use super::record::{DumpRecord, DumpValue};
 use crate::entry::Proposal;
-use crate::{fence, founding};
+use crate::{bootstrap, fence};
 
 /// The content of an entry, or the reason why it cannot be read.
 pub(super) fn payload(payload: &Bytes) -> Result<DumpRecord, String> {
@@ -18,7 +18,7 @@ pub(super) fn payload(payload: &Bytes) -> Result<DumpRecord, String> {
         Payload::Blank => Ok(DumpRecord::new("blank")),
         Payload::Configuration(configuration) => Ok(self::configuration(&configuration)),
         Payload::Command(bytes) => {
-            if let Some(founders) = founding::decode_entry(&bytes) {
+            if let Some(founders) = bootstrap::decode_entry(&bytes) {
                 let voters = DumpValue::Ids(founders.voters.iter().map(|node| node.0).collect());
                 return Ok(DumpRecord::new("tenants").with("founders", voters));
             }

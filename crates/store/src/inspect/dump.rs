@@ -70,7 +70,7 @@ fn list_log(
     each: &mut dyn FnMut(DumpRecord) -> bool,
 ) -> Result<(), InspectError> {
     let mut wanted = true;
-    inspect(member.disk.clone(), &member.places.log, &mut |seen| {
+    inspect(member.disk.clone(), &member.paths.log, &mut |seen| {
         if wanted && filter.group.is_none_or(|group| seen.group.0 == group) {
             wanted = records(&seen, &filter.indexes).into_iter().all(&mut *each);
         }

@@ -18,7 +18,7 @@ use kontiki_raft::GroupId;
 use kontiki_world::data_dir::is_store_dir;
 use kontiki_world::{DirectoryLock, Disk, File, OpenMode, ReadOnlyDisk};
 
-use crate::data_dir::{Identity, KeptFiles, Places, etcds_file};
+use crate::data_dir::{Identity, KeptFiles, Paths, etcds_file};
 use crate::entry::GROUP;
 use crate::error::StartError;
 
@@ -86,7 +86,7 @@ pub enum InspectError {
 #[derive(Debug)]
 pub(crate) struct StoppedMember {
     pub disk: Arc<dyn Disk>,
-    pub places: Places,
+    pub paths: Paths,
     /// The group in the log to which the state belongs.
     group: GroupId,
     /// Prevents a member from starting here. None if no member ever did.
@@ -96,32 +96,32 @@ pub(crate) struct StoppedMember {
 impl StoppedMember {
     /// Opens a data directory. `wal_dir` is the directory of the log, if it is elsewhere.
     pub(crate) fn open(dir: &Path, wal_dir: Option<&Path>) -> Result<StoppedMember, InspectError> {
-        let places = Places::at(dir.join("member"), wal_dir.map(Path::to_owned));
+        let paths = Paths::at(dir.join("member"), wal_dir.map(Path::to_owned));
         let io = |action, path: &Path, source| InspectError::Io { action, path: path.to_owned(), source };
-        if dir.is_file() || !places.member.try_exists().map_err(|source| io("access", &places.member, source))? {
+        if dir.is_file() || !paths.member.try_exists().map_err(|source| io("access", &paths.member, source))? {
             return Err(InspectError::NoMember { dir: dir.to_owned() });
         }
-        if let Some(file) = etcds_file(&places) {
+        if let Some(file) = etcds_file(&paths) {
             return Err(of_etcd(dir, &file));
         }
-        let lock = DirectoryLock::observe(&places.member).map_err(|source| {
+        let lock = DirectoryLock::observe(&paths.member).map_err(|source| {
             if source.kind() != io::ErrorKind::WouldBlock {
-                return io("check the lock on", &places.member, source);
+                return io("check the lock on", &paths.member, source);
             }
-            let holder = DirectoryLock::holder(&places.member).map(|pid| format!(" by process {pid}"));
+            let holder = DirectoryLock::holder(&paths.member).map(|pid| format!(" by process {pid}"));
             InspectError::InUse { dir: dir.to_owned(), holder: holder.unwrap_or_default() }
         })?;
-        Ok(StoppedMember { disk: Arc::new(ReadOnlyDisk), places, group: GROUP, _lock: lock })
+        Ok(StoppedMember { disk: Arc::new(ReadOnlyDisk), paths, group: GROUP, _lock: lock })
     }
 
     /// The member's identity. None if the file is missing.
     pub(crate) fn identity(&self) -> Result<Option<Identity>, StartError> {
-        Identity::read(&*self.disk, &self.places.identity)
+        Identity::read(&*self.disk, &self.paths.identity)
     }
 
     /// The path of the state file.
     pub(crate) fn state_path(&self) -> PathBuf {
-        self.places.state.join("state.redb")
+        self.paths.state.join("state.redb")
     }
 
     /// Opens the state file. None if it is missing or empty.
@@ -138,7 +138,7 @@ impl StoppedMember {
 
     /// Segments of the log that the state needs.
     pub(crate) fn kept(&self) -> KeptSegments {
-        KeptSegments::of(KeptFiles::new(self.disk.clone(), &self.places.state, &self.places.log))
+        KeptSegments::of(KeptFiles::new(self.disk.clone(), &self.paths.state, &self.paths.log))
     }
 
     /// The state. None if there is none.

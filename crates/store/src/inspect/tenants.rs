@@ -10,17 +10,17 @@ use kontiki_raft::GroupId;
 
 use super::{InspectError, StoppedMember};
 use crate::catalog::{Catalog, DIRECTORY, Key, STARTED};
-use crate::data_dir::Places;
+use crate::data_dir::Paths;
 use crate::entry::Proposal;
 use crate::error::StartError;
 
 impl StoppedMember {
     /// The files of a tenant. The result does not hold the lock of the member.
     pub(super) fn tenant(&self, id: u64) -> StoppedMember {
-        let (all, started) = (self.places.member.join("tenants"), self.places.member.join(STARTED));
-        let places =
-            Places { state: all.join(format!("{id:016x}")), log: all.join("wal"), started, ..self.places.clone() };
-        StoppedMember { disk: Arc::clone(&self.disk), places, group: GroupId(id), _lock: None }
+        let (all, started) = (self.paths.member.join("tenants"), self.paths.member.join(STARTED));
+        let paths =
+            Paths { state: all.join(format!("{id:016x}")), log: all.join("wal"), started, ..self.paths.clone() };
+        StoppedMember { disk: Arc::clone(&self.disk), paths, group: GroupId(id), _lock: None }
     }
 
     /// The directory of tenants, as far as it can be read. It is good only for names: transactions in the log count as if they
@@ -34,7 +34,7 @@ impl StoppedMember {
             put(&row.key, &row.value);
         }
         let mut entries = BTreeMap::new();
-        drop(inspect(Arc::clone(&self.disk), &directory.places.log, &mut |seen| {
+        drop(inspect(Arc::clone(&self.disk), &directory.paths.log, &mut |seen| {
             if let What::Entries { entries: Some(found), .. } = seen.what
                 && seen.group == directory.group
             {
@@ -62,12 +62,12 @@ impl StoppedMember {
     pub(super) fn find_tenant(&self, name: &str) -> Result<StoppedMember, InspectError> {
         let id = self.catalog().names.get(name).copied().or_else(|| u64::from_str_radix(name, 16).ok());
         let found =
-            id.map(|id| self.tenant(id)).filter(|tenant| self.disk.exists(&tenant.places.state).unwrap_or(false));
+            id.map(|id| self.tenant(id)).filter(|tenant| self.disk.exists(&tenant.paths.state).unwrap_or(false));
         found.ok_or_else(|| {
             InspectError::Identity(StartError::Configuration(format!(
                 "this member has no tenant {name:?}. For a deleted tenant, specify its ID, which is the name of its \
                  subdirectory in {}",
-                self.places.member.join("tenants").display()
+                self.paths.member.join("tenants").display()
             )))
         })
     }

@@ -26,15 +26,15 @@ impl Made {
     fn of(state: u64, first: u64, last: u64) -> Made {
         let made = Made(tempfile::tempdir().unwrap());
         let disk: Arc<dyn Disk> = Arc::new(RealDisk);
-        let places = Places::at(made.dir().join("member"), None);
-        disk.create_dir_all(&places.log).unwrap();
+        let paths = Paths::at(made.dir().join("member"), None);
+        disk.create_dir_all(&paths.log).unwrap();
         let member = InitialMember { name: "m0".into(), peer_urls: vec!["http://127.0.0.1:1".into()] };
         let identity = Identity::founded("m0", &[member], "t", Incarnation(5)).unwrap();
-        identity.write(&*disk, &places.identity).unwrap();
-        std::fs::write(&places.started, "").unwrap();
+        identity.write(&*disk, &paths.identity).unwrap();
+        std::fs::write(&paths.started, "").unwrap();
         if state > 0 {
-            let lock = Arc::new(DirectoryLock::acquire(&places.member).unwrap());
-            let file = StateDir::open(disk.clone(), &places.state, lock).unwrap().open_current().unwrap();
+            let lock = Arc::new(DirectoryLock::acquire(&paths.member).unwrap());
+            let file = StateDir::open(disk.clone(), &paths.state, lock).unwrap().open_current().unwrap();
             let mut kv = Kv::open(file, KvOptions::default()).unwrap();
             for index in 1..=state {
                 kv.batch().apply(index, 1, &put(index)).unwrap();
@@ -43,7 +43,7 @@ impl Made {
             drop(kv.finish_checkpoint(done));
         }
         if last > 0 {
-            let (mut log, _) = Log::open(disk, &places.log, log_identity(&identity), LogOptions::default()).unwrap();
+            let (mut log, _) = Log::open(disk, &paths.log, log_identity(&identity), LogOptions::default()).unwrap();
             if first > 1 {
                 log.reset(GROUP, LogPosition { term: Term(1), index: Index(first - 1) });
             }
@@ -125,8 +125,8 @@ fn an_identity_that_is_gone_or_of_another_member_is_told() {
     let other = Made::of(1, 1, 2);
     let member = InitialMember { name: "x".into(), peer_urls: vec!["http://127.0.0.1:9".into()] };
     let stranger = Identity::founded("x", &[member], "t", Incarnation(5)).unwrap();
-    let places = Places::at(other.dir().join("member"), None);
-    stranger.write(&RealDisk, &places.identity).unwrap();
+    let paths = Paths::at(other.dir().join("member"), None);
+    stranger.write(&RealDisk, &paths.identity).unwrap();
     let report = other.check();
     assert!(report.findings[0].what.contains("the identity file specifies member"), "{:?}", report.findings);
 }

@@ -13,7 +13,7 @@ use crate::entry::Proposal;
 use crate::error::StoreError;
 use crate::link::Applied;
 use crate::status::Counters;
-use crate::{fence, founding};
+use crate::{bootstrap, fence};
 
 /// A command that was applied.
 struct Executed {
@@ -90,7 +90,7 @@ impl StoreMachine {
                 }
                 continue;
             };
-            if let Some(founders) = founding::decode_entry(&command) {
+            if let Some(founders) = bootstrap::decode_entry(&command) {
                 self.founders.get_or_insert_with(|| Arc::new(founders));
                 batch.skip(index.0, term.0);
                 done.has_founded = true;

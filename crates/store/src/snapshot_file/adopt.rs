@@ -8,7 +8,7 @@ use kontiki_world::entropy;
 
 use super::error::SnapshotError;
 use super::restore::{Contents, Volume, write_member};
-use crate::data_dir::{FirstMember, Identity, Places, keep_etcd_out};
+use crate::data_dir::{FirstMember, Identity, Paths, keep_etcd_out};
 
 /// Who a member is, and who the others are.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,10 +54,10 @@ pub fn adopt(
         members,
         logged_urls: Vec::new(),
     };
-    let places = Places::at(dir.to_owned(), wal_dir.map(Path::to_owned));
-    write_member(Contents::State(Box::new(state)), &mut identity, &configuration, 0, &Volume::real(&places), progress)?;
+    let paths = Paths::at(dir.to_owned(), wal_dir.map(Path::to_owned));
+    write_member(Contents::State(Box::new(state)), &mut identity, &configuration, 0, &Volume::real(&paths), progress)?;
     if wal_dir.is_none() {
-        keep_etcd_out(&places); // a directory that is shared with etcd's log gets this file at the first start
+        keep_etcd_out(&paths); // a directory that is shared with etcd's log gets this file at the first start
     }
     Ok(())
 }

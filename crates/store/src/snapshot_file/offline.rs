@@ -8,7 +8,7 @@ use kontiki_world::time_of_day_ms;
 use super::error::SnapshotError;
 use super::header::{SnapshotHeader, SnapshotOrigin};
 use super::stream::{Hold, SnapshotStream};
-use crate::data_dir::HistoryFile;
+use crate::data_dir::LineageFile;
 use crate::inspect::{InspectError, StoppedMember};
 
 /// Opens the state of a stopped member. Nothing in its directory is changed, and the member cannot start until the
@@ -32,6 +32,6 @@ pub fn offline_snapshot(data_dir: &Path) -> Result<SnapshotStream, SnapshotError
         taken_ms: time_of_day_ms(),
         origin: SnapshotOrigin::Checkpoint,
     };
-    let name = HistoryFile::read(&*member.disk, &member.places).ok().and_then(|file| file.name);
+    let name = LineageFile::read(&*member.disk, &member.paths).ok().and_then(|file| file.name);
     Ok(SnapshotStream::new(source, header, name.map(|name| name.id), Hold::StoppedMember(Box::new(member))))
 }

@@ -20,7 +20,7 @@ use super::error::SnapshotError;
 use super::file::SnapshotFile;
 use super::replay::{RecordedRevisions, ReplayError, replay};
 use super::target::Target;
-use crate::data_dir::{HistoryFile, Identity, Places, StateDir, UNFINISHED, lock, log_identity};
+use crate::data_dir::{Identity, LineageFile, Paths, StateDir, UNFINISHED, lock, log_identity};
 use crate::entry::GROUP;
 use crate::error::StartError;
 use crate::options::InitialMember;
@@ -40,12 +40,12 @@ pub(super) enum Contents<'f> {
 pub(super) struct Volume<'v> {
     pub disk: Arc<dyn Disk>,
     pub entropy: &'v dyn Entropy,
-    pub places: &'v Places,
+    pub paths: &'v Paths,
 }
 
 impl Volume<'_> {
-    pub fn real(places: &Places) -> Volume<'_> {
-        Volume { disk: Arc::new(RealDisk), entropy: &RealEntropy, places }
+    pub fn real(paths: &Paths) -> Volume<'_> {
+        Volume { disk: Arc::new(RealDisk), entropy: &RealEntropy, paths }
     }
 }
 
@@ -164,17 +164,17 @@ fn build(
     unfinished: &Path,
     progress: &mut dyn FnMut(u64),
 ) -> Result<i64, SnapshotError> {
-    let places = Places::at(unfinished.to_owned(), options.wal_dir.clone());
-    for dir in [&places.member, &places.log] {
+    let paths = Paths::at(unfinished.to_owned(), options.wal_dir.clone());
+    for dir in [&paths.member, &paths.log] {
         RealDisk.create_dir_all(dir).map_err(io("create", dir))?;
     }
-    places.make_private(&options.data_dir)?;
+    paths.make_private(&options.data_dir)?;
     let configuration = identity.configuration();
-    let volume = Volume::real(&places);
+    let volume = Volume::real(&paths);
     let (revision, lock) = write_member(contents, identity, &configuration, options.bump_revision, &volume, progress)?;
     write_origin(&volume, &lock)?;
     let member = options.data_dir.join("member");
-    RealDisk.rename(&places.member, &member).map_err(io("rename", &places.member))?;
+    RealDisk.rename(&paths.member, &member).map_err(io("rename", &paths.member))?;
     RealDisk.sync_dir(&options.data_dir).map_err(io("sync", &options.data_dir))?;
     Ok(revision)
 }
@@ -197,8 +197,8 @@ pub fn restore_in_place(
     let (name, token) = (&options.name, &options.initial_cluster_token);
     let mut identity = Identity::numbered(name, &options.initial_cluster, token, incarnation, |it| number(&it.name))?;
     let configuration = identity.configuration();
-    let places = Places::at(options.data_dir.join("member"), options.wal_dir.clone());
-    let volume = Volume { disk, entropy, places: &places };
+    let paths = Paths::at(options.data_dir.join("member"), options.wal_dir.clone());
+    let volume = Volume { disk, entropy, paths: &paths };
     let contents = Contents::File(snapshot, Some(&mut |state: &Reader| changes(state)));
     let (_, lock) = write_member(contents, &mut identity, &configuration, options.bump_revision, &volume, &mut |_| ())?;
     write_origin(&volume, &lock)
@@ -207,14 +207,14 @@ pub fn restore_in_place(
 /// Records with which state the new member begins. The cluster's ID does not show that, so members that were restored from
 /// different states would otherwise take each other for equal.
 fn write_origin(volume: &Volume<'_>, lock: &Arc<DirectoryLock>) -> Result<(), SnapshotError> {
-    let Volume { disk, places, .. } = volume;
-    let state = StateDir::open(disk.clone(), &places.state, lock.clone()).map_err(io("open", &places.state))?;
+    let Volume { disk, paths, .. } = volume;
+    let state = StateDir::open(disk.clone(), &paths.state, lock.clone()).map_err(io("open", &paths.state))?;
     let file = state.open_current().map_err(io("open", &state.current()))?;
     let kv = Kv::open(file, kontiki_kv::Options::default());
     let kv = kv.map_err(|source| SnapshotError::Kv { path: state.current(), source })?;
     let ((index, term), (_, digest)) = (kv.applied(), kv.digest());
     let origin = mix([index, term, digest, kv.revision().cast_unsigned()]).max(1);
-    HistoryFile { origin, name: None }.write(&**disk, places).map_err(io("write", &places.history))
+    LineageFile { origin, name: None }.write(&**disk, paths).map_err(io("write", &paths.history))
 }
 
 /// A number that depends on all of these.
@@ -233,18 +233,18 @@ pub(super) fn write_member(
     progress: &mut dyn FnMut(u64),
 ) -> Result<(i64, Arc<DirectoryLock>), SnapshotError> {
     let disk = Arc::clone(&volume.disk);
-    let places = volume.places;
-    for dir in [&places.member, &places.log] {
+    let paths = volume.paths;
+    for dir in [&paths.member, &paths.log] {
         disk.create_dir_all(dir).map_err(io("create", dir))?;
     }
-    let lock = Arc::new(lock(&*disk, places.member.parent().unwrap_or(&places.member), &places.member)?);
+    let lock = Arc::new(lock(&*disk, paths.member.parent().unwrap_or(&paths.member), &paths.member)?);
     let mut opaque = BytesMut::new();
     encode_configuration(configuration, &mut opaque);
     // The revision is raised last, because changes continue the revisions of the snapshot.
     let has_changes = matches!(contents, Contents::File(_, Some(_)));
     let mut refounding =
         Refounding { opaque: opaque.freeze(), bump_revision: if has_changes { 0 } else { bump_revision } };
-    let state = StateDir::open(disk.clone(), &places.state, lock.clone()).map_err(io("create", &places.state))?;
+    let state = StateDir::open(disk.clone(), &paths.state, lock.clone()).map_err(io("create", &paths.state))?;
     state.close(); // a full disk is an error here, because nothing would wait for space
     let mut founded = write_state(&mut contents, &refounding, &state, volume.entropy.draw(), progress)?;
     if let Contents::File(snapshot, Some(changes)) = contents {
@@ -256,8 +256,8 @@ pub(super) fn write_member(
     }
     let Founded { applied: (index, term), revision } = founded;
     write_log(volume, identity, LogPosition { term: Term(term), index: Index(index) })?;
-    disk.open(&places.started, OpenMode::New).map_err(io("create", &places.started))?;
-    identity.write(&*disk, &places.identity)?;
+    disk.open(&paths.started, OpenMode::New).map_err(io("create", &paths.started))?;
+    identity.write(&*disk, &paths.identity)?;
     Ok((revision, lock))
 }
 
@@ -333,7 +333,7 @@ fn write_state(
 /// Creates a log that begins after the snapshot, as after one from a leader.
 fn write_log(volume: &Volume<'_>, identity: &Identity, position: LogPosition) -> Result<(), SnapshotError> {
     let options = LogOptions { salt: Some(volume.entropy.draw()), ..LogOptions::default() };
-    let opened = Log::open(volume.disk.clone(), &volume.places.log, log_identity(identity), options);
+    let opened = Log::open(volume.disk.clone(), &volume.paths.log, log_identity(identity), options);
     let (mut log, _) = opened.map_err(StartError::from)?;
     let hard_state = Some(HardState { term: position.term, voted_for: None });
     log.save(Write { group: GROUP, ticket: Ticket(1), hard_state, entries: Vec::new() });

@@ -8,7 +8,7 @@ use sha2::{Digest, Sha256};
 
 use super::header::HEADER_BYTES;
 use super::*;
-use crate::data_dir::Places;
+use crate::data_dir::Paths;
 use crate::options::InitialMember;
 
 mod limits;
@@ -218,10 +218,10 @@ fn a_restored_member_has_the_keys_and_another_cluster() {
 }
 
 fn state_of(data_dir: &Path) -> Kv {
-    let places = Places::at(data_dir.join("member"), None);
-    let lock = std::sync::Arc::new(crate::data_dir::lock(&kontiki_world::RealDisk, data_dir, &places.member).unwrap());
+    let paths = Paths::at(data_dir.join("member"), None);
+    let lock = std::sync::Arc::new(crate::data_dir::lock(&kontiki_world::RealDisk, data_dir, &paths.member).unwrap());
     let disk = std::sync::Arc::new(kontiki_world::RealDisk);
-    let state = crate::data_dir::StateDir::open(disk, &places.state, lock).unwrap();
+    let state = crate::data_dir::StateDir::open(disk, &paths.state, lock).unwrap();
     Kv::open(state.open_current().unwrap(), KvOptions::default()).unwrap()
 }
 

@@ -17,7 +17,7 @@ use kontiki_world::{DirectoryLock, Disk, Entropy, OpenMode};
 
 use super::join::Joined;
 use crate::data_dir::{
-    FOREIGN_STATE, FOREIGN_STATE_ADVICE, Identity, Places, StateDir, is_foreign_state, log_identity, refuse_unfinished,
+    FOREIGN_STATE, FOREIGN_STATE_ADVICE, Identity, Paths, StateDir, is_foreign_state, log_identity, refuse_unfinished,
 };
 use crate::entry::GROUP;
 use crate::error::{StartError, StoreError};
@@ -50,17 +50,17 @@ pub(crate) fn first(
 pub(crate) fn identify(
     disk: &Arc<dyn Disk>,
     options: &Options,
-    places: &Places,
+    paths: &Paths,
     lock: &Arc<DirectoryLock>,
     joined: Option<&Joined>,
     entropy: &dyn Entropy,
 ) -> Result<Identity, StartError> {
-    if let Some(found) = Identity::read(&**disk, &places.identity)? {
+    if let Some(found) = Identity::read(&**disk, &paths.identity)? {
         let corrected = match joined {
             Some(joined) => !joined.founds() && !found.joined,
             None => options.new_cluster && !found.is_made_by(options),
         };
-        if !corrected || !is_blank(disk, places, &found, lock) {
+        if !corrected || !is_blank(disk, paths, &found, lock) {
             return Ok(found);
         }
         tracing::warn!(
@@ -72,29 +72,29 @@ pub(crate) fn identify(
         );
     }
     let identity = first(disk, options, joined, entropy)?;
-    identity.write(&**disk, &places.identity)?;
+    identity.write(&**disk, &paths.identity)?;
     Ok(identity)
 }
 
 /// Stores a new name, so that a later start without `--name` uses it. An error does no harm, because the cluster knows
 /// the name as well.
-pub(crate) fn rename(disk: &Arc<dyn Disk>, places: &Places, identity: &Identity) {
-    if let Err(error) = identity.write(&**disk, &places.identity) {
+pub(crate) fn rename(disk: &Arc<dyn Disk>, paths: &Paths, identity: &Identity) {
+    if let Err(error) = identity.write(&**disk, &paths.identity) {
         tracing::warn!(%error, "could not save this member's new name");
     }
 }
 
 /// True if nothing durable was ever done with this identity.
-fn is_blank(disk: &Arc<dyn Disk>, places: &Places, found: &Identity, lock: &Arc<DirectoryLock>) -> bool {
-    let no_marker = disk.exists(&places.started).is_ok_and(|exists| !exists);
-    let no_log = || match disk.exists(&places.log) {
-        Ok(true) => Log::open(disk.clone(), &places.log, log_identity(found), LogOptions::default())
+fn is_blank(disk: &Arc<dyn Disk>, paths: &Paths, found: &Identity, lock: &Arc<DirectoryLock>) -> bool {
+    let no_marker = disk.exists(&paths.started).is_ok_and(|exists| !exists);
+    let no_log = || match disk.exists(&paths.log) {
+        Ok(true) => Log::open(disk.clone(), &paths.log, log_identity(found), LogOptions::default())
             .is_ok_and(|(_, groups)| groups.is_empty()),
         Ok(false) => true,
         Err(_) => false,
     };
     let no_checkpoint = || {
-        let Ok(state) = StateDir::open(disk.clone(), &places.state, lock.clone()) else { return false };
+        let Ok(state) = StateDir::open(disk.clone(), &paths.state, lock.clone()) else { return false };
         match disk.exists(&state.current()) {
             Ok(true) => state
                 .open_current()
@@ -109,19 +109,19 @@ fn is_blank(disk: &Arc<dyn Disk>, places: &Places, found: &Identity, lock: &Arc<
 /// Checks that a member that has taken part in its cluster has its log. Returns the marker if it does not exist yet.
 pub(crate) fn check_log(
     disk: &Arc<dyn Disk>,
-    places: &Places,
+    paths: &Paths,
     log_is_empty: bool,
     lock: &Arc<DirectoryLock>,
 ) -> Result<Option<StartedMarker>, StartError> {
-    let io = |source| StartError::Io { action: "access", path: places.started.clone(), source };
-    let marked = disk.exists(&places.started).map_err(io)?;
-    let marker = StartedMarker { disk: disk.clone(), places: places.clone(), _lock: lock.clone() };
+    let io = |source| StartError::Io { action: "access", path: paths.started.clone(), source };
+    let marked = disk.exists(&paths.started).map_err(io)?;
+    let marker = StartedMarker { disk: disk.clone(), paths: paths.clone(), _lock: lock.clone() };
     match (marked, log_is_empty) {
-        (true, true) => Err(StartError::LogMissing { dir: places.member.clone(), log: places.log.clone() }),
+        (true, true) => Err(StartError::LogMissing { dir: paths.member.clone(), log: paths.log.clone() }),
         (true, false) => Ok(None),
         (false, true) => Ok(Some(marker)),
         (false, false) => {
-            let io = |source| StartError::Io { action: "create", path: places.started.clone(), source };
+            let io = |source| StartError::Io { action: "create", path: paths.started.clone(), source };
             marker.make().map_err(io)?;
             Ok(None)
         }
@@ -132,7 +132,7 @@ pub(crate) fn check_log(
 ///
 /// A leader records the members' disks before it takes a command. So a state with keys and without disks comes from a
 /// restore. Its own log begins right after it, or leads to it without a configuration on the way.
-pub(crate) fn check_state(places: &Places, state: &SnapshotMeta, revision: i64, log: &Log) -> Result<(), StartError> {
+pub(crate) fn check_state(paths: &Paths, state: &SnapshotMeta, revision: i64, log: &Log) -> Result<(), StartError> {
     let has_disks = state.configuration.attributes.iter().any(|(_, attributes)| attributes.incarnation.is_some());
     let (first, at) = (log.first(GROUP), state.position);
     // A log that begins later is for the engine to judge: the state may only be too old. So is a damaged one.
@@ -151,14 +151,14 @@ pub(crate) fn check_state(places: &Places, state: &SnapshotMeta, revision: i64, 
         "the state file in {} comes from a restore, but the write-ahead log in {} belongs to an earlier cluster. \
          Nothing was changed. Move both away and restore again, with --wal-dir if the log has its own directory. Do \
          not copy individual files",
-        places.state.display(),
-        places.log.display()
+        paths.state.display(),
+        paths.log.display()
     )))
 }
 
-/// Refuses a state that was copied from another history.
+/// Refuses a state that was copied from another lineage.
 pub(crate) fn check_owner(
-    places: &Places,
+    paths: &Paths,
     identity: &Identity,
     state: &SnapshotMeta,
     log: &Log,
@@ -171,7 +171,7 @@ pub(crate) fn check_owner(
     if !is_foreign_state(identity, (state.position.index, &state.configuration), logged) {
         return Ok(());
     }
-    let path = places.state.join("state.redb");
+    let path = paths.state.join("state.redb");
     Err(StartError::Configuration(format!("{}: {FOREIGN_STATE}: {FOREIGN_STATE_ADVICE}", path.display())))
 }
 
@@ -179,15 +179,15 @@ pub(crate) fn check_owner(
 #[derive(Debug)]
 pub(crate) struct StartedMarker {
     disk: Arc<dyn Disk>,
-    places: Places,
+    paths: Paths,
     /// Nobody else can use the directory before that.
     _lock: Arc<DirectoryLock>,
 }
 
 impl StartedMarker {
     fn make(&self) -> io::Result<()> {
-        self.disk.open(&self.places.started, OpenMode::ExistingOrNew)?;
-        self.disk.sync_dir(&self.places.member)
+        self.disk.open(&self.paths.started, OpenMode::ExistingOrNew)?;
+        self.disk.sync_dir(&self.paths.member)
     }
 
     /// Creates the file once the log contains something. After a crash before that moment, the member may begin again;
@@ -202,9 +202,9 @@ impl StartedMarker {
                 _ => store.0.sleep(MARK_AGAIN).await,
             }
         }
-        (store.0.surroundings.aside)(Box::new(move || {
+        (store.0.environment.aside)(Box::new(move || {
             if let Err(error) = self.make() {
-                let path = self.places.started.display();
+                let path = self.paths.started.display();
                 tracing::warn!(
                     %path,
                     %error,

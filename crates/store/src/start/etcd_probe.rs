@@ -11,9 +11,9 @@ use kontiki_transport::{AskError, AskFailure, Dialer};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
+use crate::environment::Dialing;
 use crate::error::{ETCD_RUNS, StopReason};
 use crate::store::Store;
-use crate::surroundings::Dialing;
 
 /// The longest time to wait for a response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);

@@ -1,4 +1,4 @@
-//! `--force-new-cluster`: a member goes on alone, and begins a new history.
+//! `--force-new-cluster`: a member goes on alone, and begins a new lineage.
 //!
 //! People forget to remove the flag. At the next restart it would throw out the members that they have added since, with
 //! all that only those have. So the empty file `member/forced` says that the flag has done its work.
@@ -8,42 +8,41 @@ use std::sync::Arc;
 use kontiki_raft::Incarnation;
 use kontiki_world::{DirectoryLock, Disk, OpenMode};
 
-use crate::data_dir::{HistoryFile, Identity, Places};
+use crate::data_dir::{Identity, LineageFile, Paths};
+use crate::environment::Surroundings;
 use crate::error::StartError;
 use crate::options::Options;
 use crate::store::Store;
-use crate::surroundings::Surroundings;
 
 /// True if the flag is given, and is not left over from an earlier start.
-pub(super) fn is_wanted(disk: &dyn Disk, options: &Options, places: &Places) -> Result<bool, StartError> {
-    let failed = |action| move |source| StartError::Io { action, path: places.forced.clone(), source };
-    if !disk.exists(&places.forced).map_err(failed("access"))? {
+pub(super) fn is_wanted(disk: &dyn Disk, options: &Options, paths: &Paths) -> Result<bool, StartError> {
+    let failed = |action| move |source| StartError::Io { action, path: paths.forced.clone(), source };
+    if !disk.exists(&paths.forced).map_err(failed("access"))? {
         return Ok(options.force_new_cluster);
     }
     if options.force_new_cluster {
         tracing::warn!(
-            file = %places.forced.display(),
+            file = %paths.forced.display(),
             "ignoring --force-new-cluster, because a previous start already applied it: remove the flag. If quorum \
              really has been lost again, stop this member, delete the marker file shown in `file`, and start the \
              member with the flag"
         );
     } else {
-        disk.remove(&places.forced).and_then(|()| disk.sync_dir(&places.member)).map_err(failed("remove"))?;
+        disk.remove(&paths.forced).and_then(|()| disk.sync_dir(&paths.member)).map_err(failed("remove"))?;
     }
     Ok(false)
 }
 
 /// Creates `member/forced` when the member has committed that it is alone. After a crash before that, the flag counts again.
-pub(super) async fn record_when_done(store: Store, places: Places, lock: Arc<DirectoryLock>) {
+pub(super) async fn record_when_done(store: Store, paths: Paths, lock: Arc<DirectoryLock>) {
     if store.caught_up().wait_for(|caught_up| *caught_up).await.is_err() {
         return;
     }
-    let disk = store.0.surroundings.disk.clone();
-    (store.0.surroundings.aside)(Box::new(move || {
-        if let Err(error) =
-            disk.open(&places.forced, OpenMode::ExistingOrNew).and_then(|_| disk.sync_dir(&places.member))
+    let disk = store.0.environment.disk.clone();
+    (store.0.environment.aside)(Box::new(move || {
+        if let Err(error) = disk.open(&paths.forced, OpenMode::ExistingOrNew).and_then(|_| disk.sync_dir(&paths.member))
         {
-            let path = places.forced.display();
+            let path = paths.forced.display();
             tracing::warn!(
                 %path,
                 %error,
@@ -55,20 +54,20 @@ pub(super) async fn record_when_done(store: Store, places: Places, lock: Arc<Dir
     }));
 }
 
-/// Makes this member the beginning of a new history, because it goes on without the others. With another incarnation,
+/// Makes this member the beginning of a new lineage, because it goes on without the others. With another incarnation,
 /// it has no disk in common with them any more, so that they cannot be taken for its cluster if they return.
-pub(super) fn begin_history(
-    surroundings: &Surroundings,
-    places: &Places,
+pub(super) fn begin_lineage(
+    environment: &Surroundings,
+    paths: &Paths,
     identity: &mut Identity,
-    history: &mut HistoryFile,
+    lineage: &mut LineageFile,
 ) -> Result<(), StartError> {
-    let disk = &*surroundings.disk;
-    history.name = None;
-    let failed = |source| StartError::Io { action: "write", path: places.history.clone(), source };
-    history.write(disk, places).map_err(failed)?;
-    identity.incarnation = Incarnation(surroundings.entropy.draw().max(1));
-    identity.write(disk, &places.identity)
+    let disk = &*environment.disk;
+    lineage.name = None;
+    let failed = |source| StartError::Io { action: "write", path: paths.history.clone(), source };
+    lineage.write(disk, paths).map_err(failed)?;
+    identity.incarnation = Incarnation(environment.entropy.draw().max(1));
+    identity.write(disk, &paths.identity)
 }
 
 /// The error if `--force-new-cluster` finds no data.

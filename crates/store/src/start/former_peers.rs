@@ -10,38 +10,38 @@ use std::time::Duration;
 
 use kontiki_world::{DirectoryLock, Disk};
 
-use crate::data_dir::{Identity, Places, read_text, replace_text};
+use crate::data_dir::{Identity, Paths, read_text, replace_text};
+use crate::environment::Dialing;
 use crate::link::{ConflictSource, Link};
 use crate::membership::MemberList;
 use crate::membership::member_list::ReceivedList;
 use crate::status::{Conflict, HISTORY_CONFLICT};
 use crate::store::Store;
-use crate::surroundings::Dialing;
-use crate::upkeep::strangers::{MEMORY, report};
+use crate::upkeep::foreign_members::{MEMORY, report};
 
 const FORMAT: &str = "kontiki-former-peers 1";
 /// The pause between two rounds, and the longest time to wait for an answer.
 const PAUSE: Duration = Duration::from_secs(2);
 
 /// Writes `member/former-peers`, with the URLs of the others in the state and in the log.
-pub(super) fn record(disk: &dyn Disk, places: &Places, identity: &Identity, link: &Link) -> io::Result<()> {
+pub(super) fn record(disk: &dyn Disk, paths: &Paths, identity: &Identity, link: &Link) -> io::Result<()> {
     let listed = MemberList::read(&link.reader(), &link.configuration.borrow(), identity).unwrap_or_default();
     let logged = identity.logged_urls.iter().filter(|(id, _)| *id != identity.member_id).cloned();
     let urls: BTreeSet<String> =
         listed.others(identity.member_id).into_iter().chain(logged).flat_map(|(_, urls)| urls).collect();
     let text = urls.iter().fold(FORMAT.to_owned(), |text, url| format!("{text}\npeer {url}"));
-    replace_text(disk, &places.former_peers, &text)
+    replace_text(disk, &paths.former_peers, &text)
 }
 
 /// The URLs in that file, if it exists.
-pub(super) fn read(disk: &dyn Disk, places: &Places) -> Vec<String> {
-    let text = read_text(disk, &places.former_peers).ok().flatten().unwrap_or_default();
+pub(super) fn read(disk: &dyn Disk, paths: &Paths) -> Vec<String> {
+    let text = read_text(disk, &paths.former_peers).ok().flatten().unwrap_or_default();
     text.lines().filter_map(|line| line.strip_prefix("peer ")).map(str::to_owned).collect()
 }
 
 /// Asks at these URLs until the cluster has grown, and then removes the file.
-pub(super) async fn watch(store: Store, urls: Vec<String>, dialing: Dialing, places: Places, lock: Arc<DirectoryLock>) {
-    let (link, own, clock) = (&store.0.link, &store.0.identity, &store.0.surroundings.clock);
+pub(super) async fn watch(store: Store, urls: Vec<String>, dialing: Dialing, paths: Paths, lock: Arc<DirectoryLock>) {
+    let (link, own, clock) = (&store.0.link, &store.0.identity, &store.0.environment.clock);
     let is_rival = |list: ReceivedList| {
         list.cluster_id == own.cluster_id
             && !list.members.is_empty()
@@ -67,9 +67,9 @@ pub(super) async fn watch(store: Store, urls: Vec<String>, dialing: Dialing, pla
         tokio::time::sleep(PAUSE).await;
     }
     report(link, ConflictSource::FormerPeers, None);
-    let disk = store.0.surroundings.disk.clone();
-    (store.0.surroundings.aside)(Box::new(move || {
-        let _ = disk.remove(&places.former_peers); // if it stays, the next start removes it
+    let disk = store.0.environment.disk.clone();
+    (store.0.environment.aside)(Box::new(move || {
+        let _ = disk.remove(&paths.former_peers); // if it stays, the next start removes it
         drop(lock);
     }));
 }

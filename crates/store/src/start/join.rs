@@ -9,11 +9,11 @@ use tokio::time::{Instant, sleep};
 
 use super::etcd_probe::is_etcd;
 use crate::data_dir::{FirstMember, Identity};
+use crate::environment::Dialing;
 use crate::error::{ETCD_RUNS, StartError};
 use crate::membership::member_list::{ListedMember, ReceivedList};
 use crate::membership::{Resolved, address};
 use crate::options::{InitialMember, Options};
-use crate::surroundings::Dialing;
 
 /// The longest time to wait for one member.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);

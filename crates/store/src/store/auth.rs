@@ -173,7 +173,7 @@ impl Store {
             let token = jwt.sign(&Subject { user: Arc::clone(&user.name), revision }).map_err(StoreError::Storage)?;
             return Ok((TokenText::new(token), reader.revision(), leadership));
         }
-        let letters = draw_letters(&*self.0.surroundings.entropy);
+        let letters = draw_letters(&*self.0.environment.entropy);
         let issue = AuthCommand::IssueToken { user: name.to_owned(), since: user.since, digest: digest(&letters) };
         let applied = self.acting_for(Proposer::Member).propose(Command::Auth(issue)).await?;
         match applied.reply {

@@ -44,7 +44,7 @@ impl Store {
             return self.propose(Command::LeaseGrant { id, ttl }).await;
         }
         loop {
-            let id = i64::try_from(self.0.surroundings.entropy.draw() >> 1).unwrap_or(1).max(1);
+            let id = i64::try_from(self.0.environment.entropy.draw() >> 1).unwrap_or(1).max(1);
             match self.propose(Command::LeaseGrant { id, ttl }).await {
                 Err(StoreError::Operation(OperationError::LeaseExists)) => {}
                 answer => return answer,

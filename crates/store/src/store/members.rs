@@ -50,7 +50,7 @@ impl Store {
         // etcd mixes in the current time, so that a member that returns with its old URLs gets a new ID. A random
         // number is safer.
         let parts = &*self.0;
-        let id = added_id(&peer_urls, &parts.identity.token, parts.surroundings.entropy.draw());
+        let id = added_id(&peer_urls, &parts.identity.token, parts.environment.entropy.draw());
         let learners_max = parts.membership.learners_max;
         let add = MemberCommand::Add { id, peer_urls, learner, learners_max };
         self.propose(Command::Membership(add)).await?;
@@ -201,7 +201,7 @@ impl Store {
         is_done: impl Fn(&Configuration) -> bool,
     ) -> Result<(), StoreError> {
         let parts = &*self.0;
-        let (number, begin) = (parts.surroundings.entropy.draw(), parts.now());
+        let (number, begin) = (parts.environment.entropy.draw(), parts.now());
         loop {
             if is_done(&parts.link.configuration.borrow()) || self.is_out() {
                 return Ok(());

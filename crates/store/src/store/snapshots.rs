@@ -65,7 +65,7 @@ impl Store {
             index,
             term,
             revision: source.revision(),
-            taken_ms: parts.surroundings.clock.time_of_day_ms(),
+            taken_ms: parts.environment.clock.time_of_day_ms(),
             origin,
         };
         Ok(SnapshotStream::new(source, header, self.history(), Hold::Permit(permit)))

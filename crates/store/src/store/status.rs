@@ -44,7 +44,7 @@ impl Store {
         if parts.link.counters.disk_stalled.load(Relaxed) {
             errors.push("kontiki: the disk with this member's log does not respond".to_owned());
         }
-        if parts.link.counters.mending.load(Relaxed) {
+        if parts.link.counters.repairing.load(Relaxed) {
             errors.push(
                 "kontiki: this member's data is corrupt; the member will rejoin the cluster once it has been repaired \
                  from its peers"
@@ -84,15 +84,17 @@ impl Store {
         self.0.peers.transport()
     }
 
-    /// The name of the history that this member belongs to. `None` for a moment after a founding, and until a member of
-    /// this version has led a cluster that an older one founded.
+    /// The name of the lineage that this member belongs to. `None` for a moment after a bootstrap, and until a member
+    /// of this version has led a cluster that an older one founded.
     #[must_use]
+    #[doc(alias = "lineage")]
     pub fn history(&self) -> Option<HistoryId> {
-        self.0.link.history_name().map(|name| name.id)
+        self.0.link.lineage_name().map(|name| name.id)
     }
 
-    /// Says if members of this cluster belong to another history, or another cluster has this member's address.
+    /// Says if members of this cluster belong to another lineage, or another cluster has this member's address.
     #[must_use]
+    #[doc(alias("split brain", "lineage"))]
     pub fn history_conflict(&self) -> Option<Conflict> {
         self.0.link.conflict()
     }
@@ -100,7 +102,7 @@ impl Store {
     /// Checks that this member is not known to differ from the others. If it is, clients must not see its data.
     ///
     /// # Errors
-    /// If it is isolated by a conflict of histories, or if the alarm CORRUPT concerns it.
+    /// If it is isolated by a conflict of lineages, or if the alarm CORRUPT concerns it.
     pub fn check_agreement(&self) -> Result<(), StoreError> {
         let link = &self.0.link;
         if link.isolated.load(Relaxed)

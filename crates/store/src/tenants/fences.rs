@@ -159,7 +159,7 @@ impl Host {
             Err(error) => Err(error),
         };
         let replica = self.replica(id);
-        let is_leaderless = replica.leader.is_none() || replica.trouble.is_some() || replica.is_mending;
+        let is_leaderless = replica.leader.is_none() || replica.trouble.is_some() || replica.is_repairing;
         if raised.is_err() && !is_leaderless {
             return raised;
         }
@@ -211,7 +211,7 @@ impl Host {
             .await
         };
         let deadline = self.site.now() + self.site.template.request_timeout;
-        match before(&*self.site.surroundings.clock, deadline, advance).await {
+        match before(&*self.site.environment.clock, deadline, advance).await {
             Some(Ok(())) => Ok(()),
             Some(Err(_)) | None => Err(TenantError::Unavailable(
                 "the tenant has changed and the member cannot read the tenant directory".to_owned(),

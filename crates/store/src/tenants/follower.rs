@@ -182,7 +182,7 @@ impl Host {
         }
         // Under the lock, so that an order to remove it comes after this one.
         shared.is_created = true;
-        let (incarnation, seed) = (Some(self.site.identity.incarnation), self.site.surroundings.entropy.draw());
+        let (incarnation, seed) = (Some(self.site.identity.incarnation), self.site.environment.entropy.draw());
         self.orders.create(NewGroup { group, configuration, incarnation, seed, machine });
         drop(shared);
         self.wake_engine();
@@ -205,7 +205,7 @@ impl Host {
     /// Removes what a crash has left of removed tenants and of restores. No restore begins before this. The files of
     /// `replicas` may be in use, and go with them.
     fn remove_leftovers(&self, catalog: &Catalog, replicas: &BTreeSet<u64>) {
-        let (site, disk) = (&self.site, &self.site.surroundings.disk);
+        let (site, disk) = (&self.site, &self.site.environment.disk);
         for name in [disk.list(&site.dir), disk.list_dirs(&site.dir)].into_iter().flatten().flatten() {
             let id = u64::from_str_radix(&name, 16).ok().filter(|id| name == format!("{id:016x}"));
             if let Some(id) = id.filter(|id| !catalog.has(*id) && !replicas.contains(id)) {

@@ -25,11 +25,11 @@ use crate::bug;
 use crate::catalog::STARTED;
 use crate::catalog::{Catalog, DIRECTORY, Record, State};
 use crate::data_dir::{Identity, StateDir, log_identity};
+use crate::environment::Surroundings;
 use crate::error::{StartError, StoreError};
 use crate::link::lock;
 use crate::mailbox::Request;
 use crate::store::{SpaceWaits, Store};
-use crate::surroundings::Surroundings;
 use crate::upkeep::Task;
 
 /// What the tenants of a member need.
@@ -57,7 +57,7 @@ pub struct HostOptions {
     /// After a write, a replicated tenant stays open at least this long, so that its members can compare their digests.
     pub open_after_write: Duration,
     /// Disk, time and chance.
-    pub surroundings: Surroundings,
+    pub environment: Surroundings,
     /// Runs the tasks of open tenants.
     pub spawn: Spawn,
 }
@@ -214,8 +214,8 @@ impl Host {
     pub fn open(options: HostOptions) -> Result<HostParts, StartError> {
         let HostOptions { member_dir, lock, cluster_id, member_id, incarnation, founders, roster, template, .. } =
             options;
-        let (surroundings, dir) = (options.surroundings, member_dir.join("tenants"));
-        let (disk, log_dir, started) = (surroundings.disk.clone(), dir.join("wal"), member_dir.join(STARTED));
+        let (environment, dir) = (options.environment, member_dir.join("tenants"));
+        let (disk, log_dir, started) = (environment.disk.clone(), dir.join("wal"), member_dir.join(STARTED));
         let (name, token, members, logged_urls) = Default::default();
         let identity =
             Identity { cluster_id, member_id, incarnation, name, token, joined: false, members, logged_urls };
@@ -235,18 +235,18 @@ impl Host {
             return Err(missing());
         }
 
-        let mut engine = Engine::new(NodeId(member_id), log, template.engine, surroundings.clock.now());
+        let mut engine = Engine::new(NodeId(member_id), log, template.engine, environment.clock.now());
         engine.remember_forks(disk, &dir).map_err(io("read the fork records in", &dir))?;
-        engine.let_groups_sleep(template.election_timeout / 10, surroundings.entropy.draw());
+        engine.let_groups_sleep(template.election_timeout / 10, environment.entropy.draw());
         let (inbox, orders) = (Arc::<Inbox<TenantMachine>>::default(), engine.orders());
         let site = Arc::new(Site {
             dir,
             space: space.clone(),
             lock: Arc::downgrade(&lock),
             identity,
-            auth: auth::Settings::new(&template.auth, &surroundings)?,
+            auth: auth::Settings::new(&template.auth, &environment)?,
             template,
-            surroundings,
+            environment,
             spawn: options.spawn,
             engine: Box::new(EngineHandle { inbox: Arc::clone(&inbox), orders: orders.clone() }),
             timings: Arc::new(Timings::default()),
@@ -271,7 +271,7 @@ impl Host {
             // These members only say whom a replica without its state asks for one. A new replica must know none.
             let configuration =
                 if log.last == Index(0) { Arc::default() } else { members.clone().unwrap_or_else(|| founders.clone()) };
-            let seed = site.surroundings.entropy.draw();
+            let seed = site.environment.entropy.draw();
             let start =
                 GroupStart { group, configuration, incarnation: Some(incarnation), seed, force_new_cluster: false };
             engine.add_group(start, Some(log), TenantMachine::recover(&slot, Arc::downgrade(&active)))?;
@@ -310,7 +310,7 @@ impl Host {
     /// The directory can be read only when the log has it.
     async fn mark_started(self: Arc<Host>, member_dir: PathBuf) {
         drop(self.revision.subscribe().wait_for(|revision| *revision > 0).await);
-        let disk = self.site.surroundings.disk.clone();
+        let disk = self.site.environment.disk.clone();
         self.site.work(super::site::Urgency::Now, move || {
             let made =
                 disk.open(&member_dir.join(STARTED), OpenMode::ExistingOrNew).and_then(|_| disk.sync_dir(&member_dir));
@@ -350,7 +350,7 @@ impl Host {
     pub(super) async fn until_seen(&self, revision: i64) -> Result<(), TenantError> {
         let mut seen = self.revision.subscribe();
         let deadline = self.site.now() + self.site.template.request_timeout;
-        let waited = before(&*self.site.surroundings.clock, deadline, seen.wait_for(|seen| *seen >= revision)).await;
+        let waited = before(&*self.site.environment.clock, deadline, seen.wait_for(|seen| *seen >= revision)).await;
         waited.map(drop).ok_or(StoreError::Timeout.into())
     }
 
@@ -422,7 +422,7 @@ impl Host {
 
     async fn open_for(&self, record: Arc<Record>, keep: Duration) -> Result<Tenant, TenantError> {
         let directory = self.directory_replica();
-        if directory.trouble.is_some() || directory.is_mending {
+        if directory.trouble.is_some() || directory.is_repairing {
             // It would not learn that a tenant is deleted or replaced, or admits another one no longer.
             return Err(TenantError::Unavailable("the member cannot read the tenant directory".to_owned()));
         }
@@ -499,7 +499,7 @@ impl Host {
                 figures.led += u64::from(replica.leader == Some(own));
                 figures.leaderless += u64::from(replica.leader.is_none());
                 figures.troubled +=
-                    u64::from(replica.is_mending || replica.trouble.is_some() || replica.port_trouble.is_some());
+                    u64::from(replica.is_repairing || replica.trouble.is_some() || replica.port_trouble.is_some());
                 figures.moving += u64::from(!has_state || replica.configuration.voters != members.voters);
             }
         }

@@ -38,7 +38,7 @@ impl Host {
             };
             if pause == LOOK_SOON {
                 // By chance, so that groups which cannot move do not keep the others back. No client notices a dormant one move.
-                led.sort_by_cached_key(|(is_open, _)| (*is_open, self.site.surroundings.entropy.draw()));
+                led.sort_by_cached_key(|(is_open, _)| (*is_open, self.site.environment.entropy.draw()));
                 led.into_iter().zip(takers).for_each(|((_, group), to)| self.orders.hand_over(group, to));
                 self.wake_engine();
             }

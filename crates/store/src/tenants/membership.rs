@@ -78,8 +78,7 @@ impl Host {
             }
             let (members, leaving) = last.insert(now);
             let pause = if self.change_members(members, leaving) { LOOK_SOON } else { LOOK_EVERY };
-            if let Some(Err(_)) =
-                before(&*self.site.surroundings.clock, self.site.now() + pause, roster.changed()).await
+            if let Some(Err(_)) = before(&*self.site.environment.clock, self.site.now() + pause, roster.changed()).await
             {
                 self.site.sleep(pause).await;
             }

@@ -127,7 +127,7 @@ impl Host {
             if holds(&self.catalog()) {
                 return true;
             }
-            if before(&*self.site.surroundings.clock, deadline, changes.changed()).await.is_none() {
+            if before(&*self.site.environment.clock, deadline, changes.changed()).await.is_none() {
                 return false;
             }
         }

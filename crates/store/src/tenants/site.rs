@@ -14,10 +14,10 @@ use kontiki_world::DirectoryLock;
 use super::files::Files;
 use crate::auth;
 use crate::data_dir::{Identity, StateDir};
+use crate::environment::{Surroundings, Work};
 use crate::link::lock;
 use crate::mailbox::Request;
 use crate::options::{Options, Upkeep};
-use crate::surroundings::{Surroundings, Work};
 use crate::upkeep::Task;
 use crate::watch::WatchBounds;
 
@@ -120,7 +120,7 @@ pub(super) struct Site {
     pub lock: Weak<DirectoryLock>,
     pub identity: Identity,
     pub template: Template,
-    pub surroundings: Surroundings,
+    pub environment: Surroundings,
     pub auth: auth::Settings,
     pub spawn: Spawn,
     pub engine: Box<dyn SharedEngine>,
@@ -145,7 +145,7 @@ impl std::fmt::Debug for Site {
 
 impl Site {
     pub fn now(&self) -> Duration {
-        self.surroundings.clock.now()
+        self.environment.clock.now()
     }
 
     /// A tenant that has not been used for this long becomes dormant.
@@ -154,15 +154,15 @@ impl Site {
     }
 
     pub async fn sleep(&self, time: Duration) {
-        self.surroundings.clock.sleep_until(self.now() + time).await;
+        self.environment.clock.sleep_until(self.now() + time).await;
     }
 
     pub fn files(&self, id: u64) -> Files {
-        Files::new(self.surroundings.disk.clone(), &self.space, self.dir.join(format!("{id:016x}")))
+        Files::new(self.environment.disk.clone(), &self.space, self.dir.join(format!("{id:016x}")))
     }
 
     pub fn kv_options(&self) -> KvOptions {
-        KvOptions { salt: self.surroundings.entropy.draw(), ..self.template.kv }
+        KvOptions { salt: self.environment.entropy.draw(), ..self.template.kv }
     }
 
     /// Runs work on files in the background. In a simulation that happens within this call, so the caller must hold no lock.
@@ -178,7 +178,7 @@ impl Site {
         workers.running += 1;
         drop(workers);
         let site = Arc::clone(self);
-        (self.surroundings.aside)(Box::new(move || {
+        (self.environment.aside)(Box::new(move || {
             while let Some(work) = site.next_work() {
                 if let Some(_lock) = site.lock.upgrade() {
                     work();

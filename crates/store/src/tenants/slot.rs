@@ -17,14 +17,14 @@ use super::error::TenantError;
 use super::files::{Files, OpenError};
 use super::site::Site;
 use crate::catalog::{DIRECTORY, Limits, Record};
-use crate::data_dir::{HistoryId, HistoryName, Identity};
+use crate::data_dir::{HistoryId, Identity, LineageName};
+use crate::environment::Peers;
 use crate::error::StoreError;
 use crate::link::{Link, lock};
 use crate::machine::{MachineOptions, StoreMachine};
 use crate::mailbox::{Mailbox, Request};
 use crate::options::{AutoCompaction, MembershipOptions, Upkeep};
 use crate::store::{Parts, Store};
-use crate::surroundings::Peers;
 use crate::upkeep;
 use crate::watch::Hub;
 
@@ -61,7 +61,7 @@ pub struct Replica {
     /// Calls in the last ten seconds or so.
     pub recent_requests: u64,
     /// True while it is damaged, and waits for the data of other members.
-    pub is_mending: bool,
+    pub is_repairing: bool,
     /// Why it cannot be served here, if that needs an operator.
     pub trouble: Option<String>,
     /// Why this member cannot open its port.
@@ -216,7 +216,7 @@ impl Slot {
             }
             self.poke();
             let late = || TenantError::Unavailable("the member does not have the tenant's data yet".to_owned());
-            before(&*self.site.surroundings.clock, deadline, changed).await.ok_or_else(late)?;
+            before(&*self.site.environment.clock, deadline, changed).await.ok_or_else(late)?;
         };
         if !has_caught_up {
             // Before this, the state may be older than what clients have seen at this member.
@@ -228,17 +228,17 @@ impl Slot {
 
     /// Opens the state, and makes a store of it. This blocks.
     pub fn open(&self, files: &mut Files) -> Result<Opened, OpenError> {
-        let Site { template, surroundings, .. } = &*self.site;
+        let Site { template, environment, .. } = &*self.site;
         let (kv, state) = files.open(self.site.kv_options())?;
         let hub = Hub::new(kv.revision(), template.watch).sharing(Arc::clone(&self.site.queued));
-        let link = Link::new(kv.reader(), surroundings.entropy.draw(), hub, Arc::default());
+        let link = Link::new(kv.reader(), environment.entropy.draw(), hub, Arc::default());
         let link = Arc::new(link.with_token_ttl(template.auth.token_ttl));
         // The ID is never used again, so it also names the tenant's one history.
-        link.hear_history_name(HistoryId::new(self.id).map(|id| HistoryName { index: 0, id }));
+        link.hear_lineage_name(HistoryId::new(self.id).map(|id| LineageName { index: 0, id }));
         link.backups.branch.store(1, Relaxed);
         link.caught_up.send_replace(true); // clients get the store only after that
         link.rests_per_mib.get_or_init(|| RESTS_PER_MIB);
-        let aside = Arc::clone(&surroundings.aside);
+        let aside = Arc::clone(&environment.aside);
         let options = MachineOptions {
             member_id: self.site.identity.member_id,
             origin: 0,
@@ -248,8 +248,8 @@ impl Slot {
             election_timeout: template.election_timeout,
             request_timeout: template.request_timeout,
             discard: Box::new(move |retired| aside(Box::new(move || drop(retired)))),
-            clock: Arc::clone(&surroundings.clock),
-            entropy: Arc::clone(&surroundings.entropy),
+            clock: Arc::clone(&environment.clock),
+            entropy: Arc::clone(&environment.entropy),
             lease_error: template.upkeep.lease_error,
         };
         let machine = StoreMachine::new(options, kv, Arc::clone(&link), false)
@@ -263,7 +263,7 @@ impl Slot {
     }
 
     fn store(&self, link: Arc<Link>, closed: watch::Receiver<bool>) -> Store {
-        let Site { template, surroundings, identity, .. } = &*self.site;
+        let Site { template, environment, identity, .. } = &*self.site;
         let parts = Parts {
             identity: Identity { cluster_id: self.id, ..identity.clone() },
             data_dir: self.site.dir.clone(),
@@ -271,14 +271,14 @@ impl Slot {
             inbox: Box::new(TenantMailbox { group: GroupId(self.id), site: Arc::clone(&self.site), closed }),
             engine: None,
             tenancy: OnceLock::new(),
-            surroundings: surroundings.clone(),
+            environment: environment.clone(),
             peers: Arc::new(NoPeers),
             timings: Arc::clone(&self.site.timings),
             election_timeout: template.election_timeout,
             request_timeout: template.request_timeout,
             request_bytes_max: template.request_bytes_max,
             quota: AtomicI64::new(if self.id == DIRECTORY { 0 } else { template.quota }),
-            auth: self.site.auth.for_tenant(surroundings),
+            auth: self.site.auth.for_tenant(environment),
             progress_interval: template.progress_interval,
             membership: MembershipOptions::default(),
             logged: None,

@@ -17,9 +17,9 @@ use super::host::{Host, HostOptions, HostParts};
 use super::machine::TenantMachine;
 use super::membership::Roster;
 use super::site::{COMPARED_AFTER, IDLE_TIMEOUT_MS_DEFAULT, MEMORY_BYTES_DEFAULT, Template};
+use crate::bootstrap;
 use crate::entry::GROUP;
 use crate::error::{StartError, StopReason, StoreError};
-use crate::founding;
 use crate::link::lock;
 use crate::mailbox::Request;
 use crate::store::{Pending, SpaceWaits, Store, Tenancy};
@@ -159,7 +159,7 @@ impl Tenants {
         let cluster = Arc::clone(&parts.link.configuration.borrow());
         let mut founders = Configuration::of(cluster.voters.iter().copied());
         cluster.voters.iter().for_each(|id| founders.set_attributes(*id, cluster.attributes(*id)));
-        parts.inbox.post(Request::Propose(founding::encode_entry(
+        parts.inbox.post(Request::Propose(bootstrap::encode_entry(
             parts.identity.member_id,
             parts.link.token(),
             &founders,
@@ -206,7 +206,7 @@ pub(crate) fn attach(
             memory_bytes_max: Arc::clone(&member.memory_bytes_max),
             idle_timeout_ms: Arc::clone(&member.idle_timeout_ms),
             open_after_write: COMPARED_AFTER,
-            surroundings: store.0.surroundings.clone(),
+            environment: store.0.environment.clone(),
             spawn: Arc::new(move |task| drop(runtime.spawn(task))),
         };
         let Ok(opened) = tokio::task::spawn_blocking(move || Host::open(options)).await else { return };
@@ -242,7 +242,7 @@ impl Member {
             transport.send_batched(to, &frames);
         };
         let failed = move |error| link.fail(StopReason::Engine(format!("tenants: {error}")));
-        let (clock, timings) = (Arc::clone(&host.site.surroundings.clock), Arc::clone(&host.site.timings));
+        let (clock, timings) = (Arc::clone(&host.site.environment.clock), Arc::clone(&host.site.timings));
         let runtime = Runtime::start_with(engine, inbox, send, clock, timings, failed)
             .map_err(|source| StartError::Io { action: "start threads for", path: host.site.dir.clone(), source })?;
         *lock(&self.running) = Some(Running { waits, runtime, tasks: tasks.into_iter().map(tokio::spawn).collect() });
@@ -277,7 +277,7 @@ impl Tenancy for Member {
                 kontiki_engine::hand_over(
                     &host.orders,
                     &host.inbox,
-                    &*site.surroundings.clock,
+                    &*site.environment.clock,
                     site.template.election_timeout,
                 )
                 .await;

@@ -187,7 +187,7 @@ impl Cluster {
     pub fn start(&mut self, id: u64, options: Options) -> Result<(), StartError> {
         self.seed += 1;
         let disk = self.disks.entry(id).or_insert_with(|| SimDisk::new(id)).clone();
-        let surroundings = Surroundings {
+        let environment = Surroundings {
             disk: Arc::new(disk),
             clock: Arc::new(self.clock.clone()),
             entropy: Arc::new(SeededEntropy::new(self.seed)),
@@ -196,7 +196,7 @@ impl Cluster {
         };
         let peers = Arc::new(TestPeers::default());
         let inbox: Arc<Inbox<StoreMachine>> = Arc::default();
-        let parts = open(options, surroundings)?.assemble(peers.clone(), inbox);
+        let parts = open(options, environment)?.assemble(peers.clone(), inbox);
         for (other, life) in &mut self.lives {
             peers.connect(*other, Some(Duration::from_secs(60)));
             life.peers.connect(id, Some(Duration::from_secs(60)));

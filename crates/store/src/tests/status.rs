@@ -44,7 +44,7 @@ async fn each_problem_is_named_in_its_own_words() {
         (&counters.low_space, "kontiki: a disk of this member is full"),
         (&counters.disk_stalled, "kontiki: the disk with this member's log does not respond"),
         (
-            &counters.mending,
+            &counters.repairing,
             "kontiki: this member's data is corrupt; the member will rejoin the cluster once it has been repaired from \
              its peers",
         ),

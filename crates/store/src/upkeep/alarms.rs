@@ -15,7 +15,7 @@ const LOOKS_EVERY: Duration = Duration::from_secs(5);
 /// Lowers this member's alarm NOSPACE once a tenth of the quota is free again, so that the next write does not raise it
 /// again.
 pub(super) fn lower_alarms(store: &Store) -> impl Future<Output = ()> + Send + 'static {
-    let (clock, parts) = (store.0.surroundings.clock.clone(), Arc::downgrade(&store.0));
+    let (clock, parts) = (store.0.environment.clock.clone(), Arc::downgrade(&store.0));
     async move {
         loop {
             clock.sleep_until(clock.now() + LOOKS_EVERY).await;

@@ -65,7 +65,7 @@ impl Rule {
 
 /// Compacts by a rule for as long as the store exists.
 pub(crate) fn run(store: &Store, auto: AutoCompaction) -> impl Future<Output = ()> + Send + 'static {
-    let (clock, parts) = (store.0.surroundings.clock.clone(), Arc::downgrade(&store.0));
+    let (clock, parts) = (store.0.environment.clock.clone(), Arc::downgrade(&store.0));
     let revision = store.reader().revision();
     async move {
         let mut rule = Rule::of(auto, clock.now());

@@ -256,7 +256,7 @@ impl WatchStream {
             if let Some(response) = self.try_next() {
                 return response;
             }
-            if !self.unsynced.is_empty() && !self.awaits_mending() {
+            if !self.unsynced.is_empty() && !self.awaits_repair() {
                 tokio::task::yield_now().await; // lets other streams run between two pages
                 match self.read_page() {
                     Some(response) => return response,
@@ -277,7 +277,7 @@ impl WatchStream {
     }
 
     /// True if the damaged state was not replaced yet.
-    fn awaits_mending(&self) -> bool {
+    fn awaits_repair(&self) -> bool {
         self.unreadable == Some(self.current.replacements())
     }
 

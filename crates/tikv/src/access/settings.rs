@@ -49,11 +49,11 @@ impl Session<'_> {
             Placement::PutSetting(key, _) => settings.push(Setting { key: key.clone(), ..Setting::default() }),
             _ => settings.retain(|setting| !span.contains(&setting.key)),
         }
-        Ok(self.check_rights(&Policy::read(&settings), was_open).map_err(Error::Invalid))
+        Ok(self.check_permissions(&Policy::read(&settings), was_open).map_err(Error::Invalid))
     }
 
     /// Refuses rights that some store would not enforce, or that would lock out the stores or the caller.
-    fn check_rights(&self, policy: &Policy, was_open: bool) -> Result<(), String> {
+    fn check_permissions(&self, policy: &Policy, was_open: bool) -> Result<(), String> {
         if policy.rights.is_empty() {
             return Ok(());
         }

@@ -36,24 +36,24 @@ enum KeyForm {
 
 pub(super) async fn press(server: &Server, request: &Request<Bytes>) -> Result<Response<Bytes>, Refusal> {
     let change = guard::admit(request, &server.store.stores().borrow())?;
-    let steer = async |steer| server.client.call(StoreRequest::Steer(steer)).await.map(drop);
+    let administer = async |order| server.client.call(StoreRequest::Steer(order)).await.map(drop);
     match change {
         Change::Split { range, key, hex, form } => {
             let key = if hex { keys::from_hex(key.as_bytes()).map_err(Refusal::invalid)? } else { key.into_bytes() };
             split(server, range, &key, form).await?;
         }
         Change::Merge { range } => reshape::merge(&server.client, &descriptor(server, range).await?).await?,
-        Change::Move { range, from, to } => steer(Steer::Move { range, from, to }).await?,
-        Change::Lead { range, store } => steer(Steer::Lead(range, store)).await?,
+        Change::Move { range, from, to } => administer(Steer::Move { range, from, to }).await?,
+        Change::Lead { range, store } => administer(Steer::Lead(range, store)).await?,
         Change::Drain { store } => {
             let checked = drain::check(&server.client, &responses::cluster(&server.store).await?, store).await?;
             checked.map_err(|why| {
                 Refusal::new(StatusCode::CONFLICT, format!("{}. {}", why.what, why.advice.trim_end_matches('.')))
             })?;
-            steer(Steer::Drain(store)).await?;
+            administer(Steer::Drain(store)).await?;
         }
-        Change::Undrain { store } => steer(Steer::Undrain(store)).await?,
-        Change::Balance { on } => steer(Steer::Balance(on)).await?,
+        Change::Undrain { store } => administer(Steer::Undrain(store)).await?,
+        Change::Balance { on } => administer(Steer::Balance(on)).await?,
     }
     Ok(responses::json(StatusCode::OK, &json!({})))
 }

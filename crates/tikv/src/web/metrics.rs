@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt::Display;
 
-use kontiki_health::{State, Verdict};
+use kontiki_health::{ClusterHealth, State};
 use kontiki_rpc_server::ConnectionCounters;
 use kontiki_rpc_server::metrics::Text;
 use kontiki_shards::{
@@ -316,7 +316,7 @@ fn cluster(text: &mut Text, cluster: &ClusterStatus, own: &Store) {
     );
 }
 
-fn verdict(text: &mut Text, verdict: &Verdict) {
+fn verdict(text: &mut Text, verdict: &ClusterHealth) {
     const NAME: &str = "kontiki_cluster_state";
     text.family(
         NAME,

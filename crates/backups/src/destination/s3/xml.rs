@@ -18,8 +18,8 @@ pub enum After {
 pub struct Page {
     /// The keys of files, with their lengths.
     pub files: Vec<(String, u64)>,
-    /// The prefixes of folders.
-    pub folders: Vec<String>,
+    /// The prefixes of directories.
+    pub directories: Vec<String>,
     /// None on the last page.
     pub next: Option<After>,
 }
@@ -57,16 +57,16 @@ impl Page {
         let file = |node| Some((decode(text(node, "Key")?), text(node, "Size").unwrap_or("0").trim().parse().ok()?));
         let files: Vec<(String, u64)> = children(root, "Contents").map(file).collect::<Option<_>>()?;
         let prefixes = children(root, "CommonPrefixes").flat_map(|node| children(node, "Prefix"));
-        let folders: Vec<String> = prefixes.filter_map(|node| node.text()).map(decode).collect();
+        let directories: Vec<String> = prefixes.filter_map(|node| node.text()).map(decode).collect();
         let is_truncated = text(root, "IsTruncated").map(|text| text.trim().eq_ignore_ascii_case("true"));
         let next = match (is_truncated, text(root, "NextContinuationToken")) {
             (Some(false), _) | (None, None) => None,
             (_, Some(token)) => Some(After::Token(token.to_owned())),
             (Some(true), None) => {
-                let last = files.iter().map(|(key, _)| key).chain(&folders).max().cloned();
+                let last = files.iter().map(|(key, _)| key).chain(&directories).max().cloned();
                 Some(After::Key(text(root, "NextMarker").map(decode).or(last)?))
             }
         };
-        Some(Page { files, folders, next })
+        Some(Page { files, directories, next })
     }
 }

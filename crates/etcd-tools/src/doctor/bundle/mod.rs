@@ -70,7 +70,7 @@ impl Bundle {
                 path.display()
             ));
         }
-        tempfile::tempfile_in(folder(path)).map_err(|error| cannot_write(path, &error))?;
+        tempfile::tempfile_in(directory(path)).map_err(|error| cannot_write(path, &error))?;
         let open = |log: &Path| {
             let opened = if log.is_dir() { Err(io::ErrorKind::IsADirectory.into()) } else { File::open(log) };
             opened.map_err(|error| format!("--log-file {} cannot be read: {error}", log.display()))
@@ -99,7 +99,7 @@ fn cannot_write(path: &Path, error: &io::Error) -> String {
     format!("--bundle {} cannot be written: {error}", path.display())
 }
 
-fn folder(path: &Path) -> &Path {
+fn directory(path: &Path) -> &Path {
     path.parent().filter(|parent| *parent != Path::new("")).unwrap_or(Path::new("."))
 }
 
@@ -207,7 +207,7 @@ fn machine(seen: &Seen) -> String {
 
 /// Only the owner can read the archive.
 fn pack(path: &Path, files: &[(String, String)], time: u64) -> io::Result<()> {
-    let file = tempfile::Builder::new().prefix(".kontiki-doctor-").tempfile_in(folder(path))?;
+    let file = tempfile::Builder::new().prefix(".kontiki-doctor-").tempfile_in(directory(path))?;
     let mut archive = tar::Builder::new(GzEncoder::new(file, Compression::default()));
     for (name, text) in files {
         let mut header = tar::Header::new_gnu();

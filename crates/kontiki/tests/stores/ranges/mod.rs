@@ -3,11 +3,11 @@
 mod access;
 mod backups;
 mod commands;
+mod destinations;
 mod feed;
 mod garbage;
 mod grpc;
 mod inspect;
-mod places;
 mod recovery;
 mod timelines;
 mod web;

@@ -3,7 +3,7 @@
 use kontiki_shards::{Client, Operation, Scope, Span};
 use kontiki_txn::{Timestamp, key};
 
-use super::places::until_saved;
+use super::destinations::until_saved;
 use super::{Operated, commit, keyspace, state};
 use crate::support::wait_for;
 

@@ -36,9 +36,9 @@ pub async fn list(all: Vec<Catalog>) -> Result<Answer, Failure> {
         let row = |it: &Backup| vec![it.at.to_string(), show(it.at.physical()), size(added_by(it)), by(it).to_owned()];
         let table = Table::new(&["backup", "time", "added", "made by"], found.backups.iter().map(row).collect()).draw();
         let cluster = found.repository.cluster;
-        let folder = found.repository.destination.show(&found.repository.directory());
+        let directory = found.repository.destination.show(&found.repository.directory());
         let bytes = added.values().sum();
-        let _ = write!(text, "Cluster {cluster} in {}, with {} of data:\n{table}", printable(&folder), size(bytes));
+        let _ = write!(text, "Cluster {cluster} in {}, with {} of data:\n{table}", printable(&directory), size(bytes));
         for start in &found.log.timelines {
             let start = show(start.physical());
             let _ = writeln!(
@@ -51,7 +51,7 @@ pub async fn list(all: Vec<Catalog>) -> Result<Answer, Failure> {
         let backup = |it: &Backup| json!({ "backup": it.at.to_string(), "time": show(it.at.physical()), "bytes": added_by(it), "scheduled": it.is_scheduled });
         clusters.push(json!({
             "cluster": cluster.to_string(),
-            "folder": folder,
+            "folder": directory,
             "bytes": bytes,
             "backups": found.backups.iter().map(backup).collect::<Value>(),
             "timelines": found.log.timelines.iter().copied().map(moment).collect::<Value>(),

@@ -15,13 +15,13 @@ use super::cluster::{Cluster, restore_failed};
 
 pub async fn run(command: &Command, connection: &Connection) -> Result<Answer, Failure> {
     match command {
-        Command::Now { to, place, full, keep } => {
-            if to.is_none() && place.options(&|_| String::new()) != Default::default() {
+        Command::Now { to, destination, full, keep } => {
+            if to.is_none() && destination.options(&|_| String::new()) != Default::default() {
                 return Err(Failure::arguments(
                     "the S3 and encryption flags require --to: without it, the stores use their own settings",
                 ));
             }
-            let to = to.as_deref().map(|to| (to, place.options(&|key| connection.setting(key))));
+            let to = to.as_deref().map(|to| (to, destination.options(&|key| connection.setting(key))));
             now::run(&Cluster::open(connection).await?, to, *full, *keep).await
         }
         Command::List { source } => inspect::list(source::survey(source, connection).await?).await,

@@ -10,7 +10,7 @@ use kontiki_shards_recovery::restore::{Catalog, Chosen, Moment, Window};
 use crate::ranges::args::{Connection, SourceArgs};
 use crate::ranges::cluster::{printable, restore_failed};
 
-/// The clusters that have backups in the place, as far as the flags choose them.
+/// The clusters that have backups at the destination, as far as the flags choose them.
 pub async fn survey(args: &SourceArgs, connection: &Connection) -> Result<Vec<Catalog>, Failure> {
     let whole = args.from.clone().unwrap_or_else(|| connection.setting("backup-to"));
     if whole.is_empty() {
@@ -18,26 +18,26 @@ pub async fn survey(args: &SourceArgs, connection: &Connection) -> Result<Vec<Ca
             "specify the backup destination with --from, or pass a --config-file that sets backup-to",
         ));
     }
-    // People also name the folder of a cluster, or one in it.
+    // People also name the directory of a cluster, or one in it.
     let own = ["/backups", "/layers", "/changes"]
         .iter()
         .fold(whole.trim().trim_end_matches('/'), |it, end| it.trim_end_matches(end));
     let (around, name) = own.rsplit_once('/').unwrap_or((".", own));
     let named = name.strip_prefix(DIRECTORY).and_then(|id| id.parse::<u64>().ok());
     let address = if named.is_some() { format!("{around}/") } else { whole.clone() };
-    let place = flags::open("from", &address, &args.place.options(&|key| connection.setting(key)))?;
-    let folder = kontiki_backups::destination::responsive_directory(&*place).map_err(Failure::caused_by)?;
-    if let Some(folder) = folder.filter(|folder| !folder.is_dir()) {
-        let advice = folder
+    let destination = flags::open("from", &address, &args.destination.options(&|key| connection.setting(key)))?;
+    let directory = kontiki_backups::destination::responsive_directory(&*destination).map_err(Failure::caused_by)?;
+    if let Some(directory) = directory.filter(|directory| !directory.is_dir()) {
+        let advice = directory
             .is_file()
             .then(|| "For a single file, use `kontiki ranges check` or `kontiki ranges restore`.".to_owned());
-        return Err(Failure::error(format!("--from: there is no directory {}", folder.display())).advising(advice));
+        return Err(Failure::error(format!("--from: there is no directory {}", directory.display())).advising(advice));
     }
     let wanted = [args.cluster, named];
     let host = Host::real();
     let own_host = host.clone();
     let look = move || {
-        let mut repositories = Repository::all(&own_host, &place)?;
+        let mut repositories = Repository::all(&own_host, &destination)?;
         repositories.retain(|repository| wanted.iter().flatten().all(|id| *id == repository.cluster));
         repositories.iter().map(Catalog::read).collect::<Result<Vec<_>, _>>()
     };

@@ -193,7 +193,8 @@ impl<'c> Operator<'c> {
                 return Ok(Err(refusal));
             }
         };
-        let (target, version) = (restored.target, restored.state.version);
+        let target = restored.target;
+        let version = restored.state.version;
         let since = self.truth.lock().existed.get(&version).copied();
         let is_right = since.is_some_and(|since| match target {
             Moment::Latest => true,
@@ -224,7 +225,7 @@ impl<'c> Operator<'c> {
         let deadline = self.cluster.now() + RECOVERY;
         let mut has_seen_changes = false;
         while self.cluster.now() < deadline {
-            let (history, leader) = self.leader()?;
+            let (lineage, leader) = self.leader()?;
             let revision = leader.reader().revision();
             self.cluster.run_for(RECORDING)?;
             let time = true_time_of_day_ms(self.cluster.now());
@@ -233,7 +234,7 @@ impl<'c> Operator<'c> {
             let wait = Dice(&mut self.random).millis(500, 8_000);
             self.cluster.run_for(wait)?;
             has_seen_changes |= leader.reader().revision() > revision;
-            let Ok(restored) = self.restore(Choice::Exactly(history, moment), 1)? else { continue };
+            let Ok(restored) = self.restore(Choice::Exactly(lineage, moment), 1)? else { continue };
             let reached = restored.state.version.revision;
             if restored.saved_until >= time && reached < revision && leader.leadership().borrow().is_leader {
                 return Err(self.violation(NOTHING_LOST, format!("{moment} is revision {reached}, after {revision}")));
@@ -254,8 +255,8 @@ impl<'c> Operator<'c> {
         self.until("all requests have ended", |this| (this.truth.lock().working == 0).then_some(()))?;
         let deadline = self.cluster.now() + RECOVERY;
         loop {
-            let (history, store) = self.leader()?;
-            let restored = self.restore(Choice::LatestFrom(history, last_base), 1)?.map(|restored| restored.state);
+            let (lineage, store) = self.leader()?;
+            let restored = self.restore(Choice::LatestFrom(lineage, last_base), 1)?.map(|restored| restored.state);
             let state = self.state_of(&store)?;
             if restored.as_ref().is_ok_and(|restored| *restored == state) {
                 let lost = self.truth.lock().ledger.difference(&state.ledger).next().cloned();

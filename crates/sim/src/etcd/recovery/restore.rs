@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use kontiki_backups::Host;
 use kontiki_backups::destination::Destination;
-use kontiki_etcd_recovery::histories::{History, histories};
+use kontiki_etcd_recovery::lineages::{Lineage, lineages};
 use kontiki_etcd_recovery::plan::{Chain, Target, Unreachable, plan};
 use kontiki_etcd_recovery::replay::Changes;
 use kontiki_etcd_recovery::repository::{Backup, Repository, SNAPSHOT};
@@ -66,16 +66,17 @@ pub fn restore(
     members: u64,
 ) -> Result<Restored, Refusal> {
     let mut random = Random::new(host.entropy.draw());
-    let (history, target) =
-        choose(histories(destination, None)?, choice, host, &mut random).ok_or(Refusal::NoHistory)?;
-    let good = &history.backups.good;
-    let chain = plan(target, good, good, &history.segments, host.time_of_day_ms())?;
-    let snapshot = download(&history.repository, &chain.base)?;
+    let (lineage, target) =
+        choose(lineages(destination, None)?, choice, host, &mut random).ok_or(Refusal::NoHistory)?;
+    let good = &lineage.backups.good;
+    let chain = plan(target, good, good, &lineage.segments, host.time_of_day_ms())?;
+    let snapshot = download(&lineage.repository, &chain.base)?;
     let mut restored: Option<Restored> = None;
     // As the command advises, the other members are restored to the revision and the index that the first one has reached.
-    let (mut own_target, mut log_index) = (target, None);
+    let mut own_target = target;
+    let mut log_index = None;
     for member in 1..=members {
-        let mut changes = Changes::of(&history.repository, &chain, own_target, log_index);
+        let mut changes = Changes::of(&lineage.repository, &chain, own_target, log_index);
         let volume = SimDisk::new(random.next_u64());
         let state = restore_member(host, &snapshot, &mut changes, &volume, (member, members))?;
         (own_target, log_index) = (Target::Revision(changes.revision), log_index.or(changes.same_index));
@@ -95,30 +96,30 @@ pub fn restore(
     Ok(restored.expect("a cluster has a member"))
 }
 
-fn choose(mut found: Vec<History>, choice: Choice, host: &Host, random: &mut Random) -> Option<(History, Target)> {
-    found.retain(|history| !history.backups.good.is_empty());
+fn choose(mut found: Vec<Lineage>, choice: Choice, host: &Host, random: &mut Random) -> Option<(Lineage, Target)> {
+    found.retain(|lineage| !lineage.backups.good.is_empty());
     if let Choice::LatestFrom(id, time) = choice {
-        let (mut history, target) = choose(found, Choice::Exactly(id, Target::Latest), host, random)?;
-        history.backups.good.retain(|backup| backup.name.time <= time);
-        return Some((history, target));
+        let (mut lineage, target) = choose(found, Choice::Exactly(id, Target::Latest), host, random)?;
+        lineage.backups.good.retain(|backup| backup.name.time <= time);
+        return Some((lineage, target));
     }
     if let Choice::Exactly(id, target) = choice {
-        let is_meant = |history: &History| history.repository.name.branch.is_some_and(|branch| branch.history == id);
-        let branch = |history: &History| history.repository.name.branch.map(|branch| branch.number);
+        let is_meant = |lineage: &Lineage| lineage.repository.name.branch.is_some_and(|branch| branch.lineage == id);
+        let branch = |lineage: &Lineage| lineage.repository.name.branch.map(|branch| branch.number);
         return Some((found.into_iter().filter(is_meant).max_by_key(branch)?, target));
     }
     let index = Dice(random).pick(&Vec::from_iter(0..found.len()))?;
-    let history = found.swap_remove(index);
-    let good = &history.backups.good;
+    let lineage = found.swap_remove(index);
+    let good = &lineage.backups.good;
     let first = good.first()?.name;
-    let last = Chain::reaching_furthest(*good.last()?, good, &history.segments).last();
+    let last = Chain::reaching_furthest(*good.last()?, good, &lineage.segments).last();
     let mut dice = Dice(random);
     let target = match dice.between(0, 4) {
         0 => Target::Latest,
         1 | 2 => Target::Time(dice.between(first.time, host.time_of_day_ms().max(first.time))),
         _ => Target::Revision(dice.between(first.revision as u64, last.max(first.revision) as u64).cast_signed()),
     };
-    Some((history, target))
+    Some((lineage, target))
 }
 
 /// Reads and checks the snapshot of a backup.

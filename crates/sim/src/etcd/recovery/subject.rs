@@ -74,7 +74,7 @@ impl Subject for Members {
         let force_new_cluster = self.forced == Some(member);
         let flags =
             Options { force_new_cluster, quota_bytes: self.quota_bytes, ..options(&birth, WatchBounds::default()) };
-        let parts = open(&birth, flags)?.assemble_with_history(Arc::new(Nobody), Arc::default());
+        let parts = open(&birth, flags)?.assemble_with_lineage(Arc::new(Nobody), Arc::default());
         let mut process = process_of(&self.directory, member, (birth.life, birth.scope), parts);
         let store = self.directory.connect(member).expect("the process has just begun").store;
         let host = host_of(&birth);

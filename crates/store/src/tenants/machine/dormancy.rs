@@ -155,7 +155,7 @@ impl TenantMachine {
         }
         let is_wanted = {
             let mut shared = self.slot.shared();
-            shared.replica.is_mending = self.progress.mending && self.condition != Condition::Halted;
+            shared.replica.is_repairing = self.progress.mending && self.condition != Condition::Halted;
             shared.is_wanted
         };
         self.sources.retain(|source| source.strong_count() > 0);
@@ -270,7 +270,7 @@ impl TenantMachine {
         shared.unsaved_bytes = open.machine.unsaved_bytes();
         shared.replica.revision = open.link.reader().revision();
         shared.replica.bytes = open.link.counters.state_bytes.load(Relaxed);
-        shared.replica.is_mending = self.progress.mending;
+        shared.replica.is_repairing = self.progress.mending;
     }
 
     /// Ends a store that nobody uses, and whose checkpoint contains everything.

@@ -1,4 +1,4 @@
-//! Finds the histories at a backup destination, and their files.
+//! Finds the cluster lineages at a backup destination, and their files.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,9 +10,9 @@ use crate::names::{BackupName, RepositoryName, SegmentName};
 use crate::plan::lines;
 use crate::repository::{Backup, Backups, Repository};
 
-/// The files of one history.
-pub struct History {
-    /// The value of `--cluster` that means this history alone.
+/// The files of one lineage.
+pub struct Lineage {
+    /// The value of `--cluster` that means this lineage alone.
     pub id: String,
     /// Where the files are.
     pub repository: Repository,
@@ -22,13 +22,13 @@ pub struct History {
     pub segments: Vec<SegmentName>,
 }
 
-/// The histories that `chosen` can mean, or all.
-pub fn histories(destination: &Arc<dyn Destination>, chosen: Option<&str>) -> Result<Vec<History>, BackupError> {
+/// The lineages that `chosen` can mean, or all.
+pub fn lineages(destination: &Arc<dyn Destination>, chosen: Option<&str>) -> Result<Vec<Lineage>, BackupError> {
     let is_meant = |name: &RepositoryName| {
-        let (cluster, history) =
-            (format!("{:x}", name.cluster), name.branch.map(|branch| format!("{:x}", branch.history)));
+        let (cluster, lineage) =
+            (format!("{:x}", name.cluster), name.branch.map(|branch| format!("{:x}", branch.lineage)));
         chosen.is_none_or(|chosen| {
-            [Some(name.to_string()), history].contains(&Some(chosen.to_owned()))
+            [Some(name.to_string()), lineage].contains(&Some(chosen.to_owned()))
                 || chosen.split("-old").next() == Some(&cluster)
         })
     };
@@ -37,7 +37,7 @@ pub fn histories(destination: &Arc<dyn Destination>, chosen: Option<&str>) -> Re
     let mut found = Vec::new();
     for name in known {
         let repository = Repository::open(destination, name)?;
-        found.push(History {
+        found.push(Lineage {
             id: name.to_string(),
             backups: repository.backups()?,
             segments: repository.segments()?.whole,
@@ -45,8 +45,8 @@ pub fn histories(destination: &Arc<dyn Destination>, chosen: Option<&str>) -> Re
         });
     }
     for name in former {
-        let heirs: Vec<&History> = found.iter().filter(|found| found.repository.name.cluster == name.cluster).collect();
-        let others = without_history(&Repository::new(destination, name), &heirs)?;
+        let heirs: Vec<&Lineage> = found.iter().filter(|found| found.repository.name.cluster == name.cluster).collect();
+        let others = without_lineage(&Repository::new(destination, name), &heirs)?;
         found.extend(others);
     }
     found.retain(|found| found.backups.names().next().is_some());
@@ -54,8 +54,9 @@ pub fn histories(destination: &Arc<dyn Destination>, chosen: Option<&str>) -> Re
     Ok(found)
 }
 
-/// What no history has inherited from a folder of an earlier version, divided where it cannot be of one history.
-fn without_history(repository: &Repository, heirs: &[&History]) -> Result<Vec<History>, BackupError> {
+/// The files in an earlier version's directory that no lineage has inherited, split wherever they cannot belong to one
+/// lineage.
+fn without_lineage(repository: &Repository, heirs: &[&Lineage]) -> Result<Vec<Lineage>, BackupError> {
     let Backups { mut good, mut unfinished } = repository.backups()?;
     let segments = repository.segments()?.whole;
     let mut inherited: BTreeSet<BackupName> = BTreeSet::new();
@@ -73,8 +74,8 @@ fn without_history(repository: &Repository, heirs: &[&History]) -> Result<Vec<Hi
     if lines.is_empty() {
         lines.push(Vec::new());
     }
-    // With the time of its first backup, an ID never comes to mean another history.
-    let found = |good: Vec<Backup>| History {
+    // With the time of its first backup, an ID never comes to mean another lineage.
+    let found = |good: Vec<Backup>| Lineage {
         id: format!("{}-old{}", repository.name, good.first().map_or(0, |first| first.name.time)),
         repository: repository.clone(),
         backups: Backups { good, unfinished: std::mem::take(&mut unfinished) },
@@ -83,7 +84,7 @@ fn without_history(repository: &Repository, heirs: &[&History]) -> Result<Vec<Hi
     Ok(lines.into_iter().map(found).collect())
 }
 
-impl History {
+impl Lineage {
     /// The backups with this name, number or path. Without one, all backups.
     pub fn named(&self, text: Option<&str>) -> Vec<Backup> {
         let text = text.map(|text| text.trim().rsplit('/').next().unwrap_or_default().trim_end_matches(".db"));

@@ -1,4 +1,4 @@
-//! Damages, removes or replaces the state files of members while they are down. A member never uses a state with wrong
+//! Corrupts, removes or replaces the state files of members while they are down. A member never uses a state with wrong
 //! checksums, and gets a new one from another member.
 
 use std::path::PathBuf;
@@ -47,7 +47,7 @@ async fn fill(cluster: &Cluster, prefix: &str) {
     }
 }
 
-/// Starts a member again, and expects that it reports the damage and then has the same data as the others.
+/// Starts a member again, and expects that it reports the corruption and then has the same data as the others.
 async fn comes_back(cluster: &mut Cluster, index: usize, words: &[&str]) {
     let before = cluster.log(index).len();
     cluster.spawn(index);
@@ -78,7 +78,7 @@ async fn flipped_bits_all_over_the_state_are_never_served() {
 async fn comes_back_under_load(cluster: &mut Cluster, index: usize, load: &Load) {
     let before = cluster.log(index).len();
     cluster.spawn(index);
-    // Reading all data finds the damage, if it was not found before.
+    // Reading all data finds the corruption, if it was not found before.
     let deadline = Instant::now() + PATIENCE;
     loop {
         let _ = cluster.hash_kv(index, 0).await;

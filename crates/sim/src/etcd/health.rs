@@ -1,4 +1,4 @@
-//! The etcd store for the [trial of the verdict](crate::verdicts).
+//! The etcd store as a subject of the [cluster health simulation](crate::health).
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use kontiki_api::rpc::{AlarmMember, AlarmType, Member, ResponseHeader, StatusRes
 use kontiki_etcd_health::facts::{Answer, Facts};
 use kontiki_etcd_health::judge::judge;
 use kontiki_etcd_health::trouble::Trouble;
-use kontiki_health::Verdict;
+use kontiki_health::ClusterHealth;
 use kontiki_kv::{Alarm, Command};
 use kontiki_raft::NodeId;
 use kontiki_store::Store;
@@ -17,9 +17,9 @@ use super::requests::put;
 use super::{EtcdSubject, Mix};
 use crate::cluster::Cluster;
 use crate::executor::Spawner;
+use crate::health::{self, Product, VALUE, WRITE_TIMEOUT};
 use crate::observation::Violation;
 use crate::swarm::Plan;
-use crate::verdicts::{self, Product, VALUE, WRITE_TIMEOUT};
 
 const TIMEOUT: Duration = Duration::from_secs(1);
 const ATTEMPT: Duration = Duration::from_millis(300);
@@ -31,17 +31,18 @@ struct Members {
     ids: Vec<NodeId>,
 }
 
-/// Tries the verdict on three or five members. Returns how many verdicts were checked.
+/// Tests the reported cluster health with three or five members. Returns the number of health statuses that were
+/// checked.
 ///
 /// # Errors
-/// The first verdict that is wrong, or whose advice does not help.
-pub fn try_etcd_verdict(seed: u64) -> Result<usize, Violation> {
+/// The first health status that is wrong, or whose advice does not help.
+pub fn try_etcd_health(seed: u64) -> Result<usize, Violation> {
     let subject = EtcdSubject::new(Mix::without_clients(seed));
     let directory = subject.directory.clone();
     let mut cluster = Cluster::new(Plan::calm(seed, 3 + seed % 2 * 2), subject, Vec::new())?;
     cluster.run_for(Duration::from_secs(5))?;
     let members = Members { directory, spawner: cluster.spawner().clone(), ids: cluster.ids() };
-    let outcome = verdicts::run(&mut cluster, &members);
+    let outcome = health::run(&mut cluster, &members);
     cluster.drop_tasks();
     outcome
 }
@@ -63,7 +64,7 @@ impl Members {
 }
 
 impl Product for Members {
-    fn judge(&self) -> BoxFuture<'static, Verdict> {
+    fn judge(&self) -> BoxFuture<'static, ClusterHealth> {
         let this = self.clone();
         Box::pin(async move {
             let member = |id: &NodeId| Member {

@@ -1,13 +1,14 @@
-//! The verdict on a cluster's health beside the truth, which only the simulator knows.
+//! Checks the reported cluster health against the ground truth, which only the simulator knows.
 //!
-//! Some faults begin at once. Two seconds later the verdict must say whether writes work and how many more members may fail. Then an
-//! operator does what it advises, and nothing else, until it calls the cluster healthy. By then no fault may be left.
+//! Several faults begin at once. Two seconds later, the health status must say whether writes succeed and how many more
+//! member failures the cluster can tolerate. An operator then follows its advice, and does nothing else, until the
+//! cluster is reported healthy. By then no fault may remain.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use kontiki_health::{Remedy, State, Verdict};
+use kontiki_health::{ClusterHealth, Remedy, State};
 use kontiki_raft::NodeId;
 use kontiki_world::Random;
 use tokio::sync::oneshot;
@@ -17,7 +18,7 @@ use crate::observation::Violation;
 use crate::script::{Action, DiskFault, Shape, Target};
 use crate::subject::Subject;
 
-/// The verdict must be right if it is asked for so long after a fault.
+/// The health status must be correct this long after a fault.
 const DELAY: Duration = Duration::from_secs(2);
 /// Writes work if one succeeds within this time. It covers an election whose first round is split.
 pub(crate) const WRITE_TIMEOUT: Duration = Duration::from_secs(4);
@@ -32,15 +33,15 @@ const ROUNDS: usize = 6;
 
 /// What differs between the stores.
 pub(crate) trait Product {
-    /// Judges as the command for operators does, which reaches all members that run.
-    fn judge(&self) -> BoxFuture<'static, Verdict>;
+    /// Assesses the cluster's health as the operator's command does, by contacting every running member.
+    fn judge(&self) -> BoxFuture<'static, ClusterHealth>;
     /// True if writes to all keys succeed within [`WRITE_TIMEOUT`].
     fn write(&self) -> BoxFuture<'static, bool>;
     /// True if a member has found its disk full.
     fn is_full(&self, member: NodeId) -> bool;
     /// The voters of each group.
     fn groups(&self) -> Vec<Vec<NodeId>>;
-    /// What the verdict calls a member.
+    /// The name of a member in the health status.
     fn name(&self, member: NodeId) -> String;
 }
 
@@ -92,7 +93,7 @@ struct Trial<'a, S: Subject> {
     faults: BTreeMap<NodeId, Fault>,
 }
 
-/// Makes some rounds of faults in a cluster that is whole. Returns how many verdicts were checked.
+/// Runs several rounds of faults in a healthy cluster. Returns the number of health statuses that were checked.
 pub(crate) fn run<S: Subject>(cluster: &mut Cluster<S>, product: &dyn Product) -> Result<usize, Violation> {
     let (mut random, members) = (Random::new(cluster.plan().seed), cluster.ids());
     let (mut trial, mut checked) = (Trial { cluster, product, faults: BTreeMap::new() }, 0);
@@ -109,11 +110,11 @@ pub(crate) fn run<S: Subject>(cluster: &mut Cluster<S>, product: &dyn Product) -
         trial.pass(DELAY)?;
         loop {
             checked += 1;
-            let verdict = trial.compare()?;
-            if verdict.state == State::Healthy {
+            let health = trial.compare()?;
+            if health.state == State::Healthy {
                 break;
             }
-            trial.follow(&verdict)?;
+            trial.follow(&health)?;
             trial.pass(REPAIR)?;
         }
     }
@@ -163,12 +164,12 @@ impl<S: Subject> Trial<'_, S> {
         Ok(())
     }
 
-    fn compare(&mut self) -> Result<Verdict, Violation> {
+    fn compare(&mut self) -> Result<ClusterHealth, Violation> {
         let (spawner, began, write) = (self.cluster.spawner().clone(), self.cluster.now(), self.product.write());
         let write = async move { write.await.then(|| spawner.now() - began) };
-        let (verdict, took) = wait(self.cluster, futures_util::future::join(self.product.judge(), write))?;
-        // If an outage ends while the verdict is made, both are true.
-        let is_written = took.is_some_and(|took| took < AT_ONCE || verdict.state != State::Down);
+        let (health, took) = wait(self.cluster, futures_util::future::join(self.product.judge(), write))?;
+        // If an outage ends while the health status is being computed, either result is correct.
+        let is_written = took.is_some_and(|took| took < AT_ONCE || health.state != State::Down);
         let spare_in = |voters: Vec<NodeId>| {
             voters.iter().filter(|voter| !self.faults.contains_key(voter)).count().checked_sub(voters.len() / 2 + 1)
         };
@@ -178,19 +179,19 @@ impl<S: Subject> Trial<'_, S> {
             true if self.faults.is_empty() => State::Healthy,
             true => State::Degraded,
         };
-        if verdict.state != state || is_written && verdict.spare != spare {
+        if health.state != state || is_written && health.spare != spare {
             return Err(self.violation(
                 "the verdict is true",
                 format!("it is {state:?} with {spare:?} to spare"),
-                &verdict,
+                &health,
             ));
         }
-        Ok(verdict)
+        Ok(health)
     }
 
-    fn follow(&mut self, verdict: &Verdict) -> Result<(), Violation> {
+    fn follow(&mut self, health: &ClusterHealth) -> Result<(), Violation> {
         let is_among = |member: &NodeId, names: &[String]| names.contains(&self.product.name(*member));
-        let helps = |(member, fault): &(&NodeId, &Fault)| match &verdict.remedy {
+        let helps = |(member, fault): &(&NodeId, &Fault)| match &health.remedy {
             Some(Remedy::Start(_, names)) => {
                 is_among(member, names) && matches!(fault, Fault::Killed | Fault::Crashed | Fault::Paused)
             }
@@ -202,13 +203,13 @@ impl<S: Subject> Trial<'_, S> {
             }
             None => false,
         };
-        let most = if let Some(Remedy::Start(count, _)) = verdict.remedy { count } else { usize::MAX };
+        let most = if let Some(Remedy::Start(count, _)) = health.remedy { count } else { usize::MAX };
         let repaired: Vec<NodeId> = self.faults.iter().filter(helps).map(|(member, _)| *member).take(most).collect();
         if repaired.is_empty() {
             return Err(self.violation(
                 "the advice heals",
                 "there is nothing of that kind to repair".to_owned(),
-                verdict,
+                health,
             ));
         }
         for member in repaired {
@@ -231,10 +232,10 @@ impl<S: Subject> Trial<'_, S> {
         Ok(())
     }
 
-    fn violation(&self, property: &'static str, truth: String, verdict: &Verdict) -> Violation {
-        let (members, faults, Verdict { state, spare, .. }) = (self.cluster.ids().len(), &self.faults, verdict);
+    fn violation(&self, property: &'static str, truth: String, health: &ClusterHealth) -> Violation {
+        let (members, faults, ClusterHealth { state, spare, .. }) = (self.cluster.ids().len(), &self.faults, health);
         let what = format!(
-            "with {faults:?} among {members} members, {truth}, but the verdict is {state:?} with {spare:?}: {verdict}"
+            "with {faults:?} among {members} members, {truth}, but the verdict is {state:?} with {spare:?}: {health}"
         );
         Violation { property, at: self.cluster.now(), what }
     }

@@ -22,7 +22,7 @@ fn copy(from: &Path, to: &Path) {
 }
 
 impl Folder {
-    /// Waits for a history that can be restored up to a revision and is none of `others`, and returns its ID.
+    /// Waits for a lineage that can be restored up to a revision and is none of `others`, and returns its ID.
     async fn history_at(&self, revision: i64, others: &[&str]) -> String {
         let reaches = |history: &&Value| {
             let ranges = history["restorable"].as_array().unwrap();
@@ -32,13 +32,13 @@ impl Folder {
         until("a history is saved", found).await
     }
 
-    /// Waits until the first backup of a history has expired.
+    /// Waits until the first backup of a lineage has expired.
     async fn expires(&self, id: &str) {
         let has_expired = |history: &Value| history["id"] == id && history["backups"][0]["number"].as_u64() > Some(1);
         until("a backup expires", async || self.histories().iter().any(has_expired).then_some(())).await;
     }
 
-    /// The latest keys of a history.
+    /// The latest keys of a lineage.
     async fn keys_of(&self, id: &str) -> Vec<String> {
         let mut restored = Cluster::prepare(1, &[]);
         self.restore(&restored, 0, &["--cluster", id]).unwrap();
@@ -46,7 +46,7 @@ impl Folder {
         state(&restored, 0).await.0
     }
 
-    /// Moves the files of a history to where earlier versions kept them. Returns the new paths of its backups.
+    /// Moves the files of a lineage to where earlier versions kept them. Returns the new paths of its backups.
     fn make_old(&self, id: &str) -> Vec<PathBuf> {
         let (from, to) = (self.path.join(id), self.path.join(id.split_once('-').unwrap().0));
         let moved = ["changes", "backups"].map(|kind| {
@@ -139,7 +139,7 @@ async fn a_directory_that_is_put_back_begins_a_branch() {
 }
 
 #[tokio::test]
-async fn a_copy_that_runs_beside_its_original_moves_to_another_folder() {
+async fn a_copy_that_runs_beside_its_original_moves_to_another_directory() {
     let folder = Folder::new();
     let cluster = Cluster::prepare(1, &[&folder.flag(), OFTEN]);
     let (mut original, first) = with_keys(&folder, cluster, &["common"], &[]).await;

@@ -1,10 +1,10 @@
-//! The sharded store for the [trial of the verdict](crate::verdicts).
+//! The sharded store as a subject of the [cluster health simulation](crate::health).
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all, select_ok};
-use kontiki_health::Verdict;
+use kontiki_health::ClusterHealth;
 use kontiki_raft::NodeId;
 use kontiki_shards::health::{Absence, Checkup, Examiner, Health};
 use kontiki_shards::{
@@ -18,10 +18,10 @@ use super::driver::Driver;
 use super::habits::Habits;
 use super::site::Site;
 use super::{ending, subject};
+use crate::health::{self, Product, VALUE, WRITE_TIMEOUT};
 use crate::marks::SharedMarks;
 use crate::observation::Violation;
 use crate::swarm::Plan;
-use crate::verdicts::{self, Product, VALUE, WRITE_TIMEOUT};
 
 /// Each begins a range.
 const KEYS: [&str; 4] = ["a", "g", "m", "t"];
@@ -31,11 +31,12 @@ const ATTEMPT: Duration = Duration::from_millis(700);
 #[derive(Clone)]
 struct Stores(Arc<Site>, Vec<StoreId>);
 
-/// Tries the verdict on three or five stores with some ranges. Returns how many verdicts were checked.
+/// Tests the reported cluster health with three or five stores and several ranges. Returns the number of health
+/// statuses that were checked.
 ///
 /// # Errors
-/// The first verdict that is wrong, or whose advice does not help.
-pub fn try_sharded_verdict(seed: u64) -> Result<usize, Violation> {
+/// The first health status that is wrong, or whose advice does not help.
+pub fn try_sharded_health(seed: u64) -> Result<usize, Violation> {
     let plan = Plan::calm(seed, 3 + seed % 2 * 2);
     let habits = Habits::calm(&plan, Settings::default());
     let (cluster, site) = subject::start(plan, habits, &SharedMarks::default())?;
@@ -56,7 +57,7 @@ pub fn try_sharded_verdict(seed: u64) -> Result<usize, Violation> {
             other => Err(format!("the status is {other:?}")),
         }
     })?;
-    verdicts::run(&mut driver.cluster, &Stores(site, placement))
+    health::run(&mut driver.cluster, &Stores(site, placement))
 }
 
 impl Stores {
@@ -83,7 +84,7 @@ impl Examiner for Stores {
 }
 
 impl Product for Stores {
-    fn judge(&self) -> BoxFuture<'static, Verdict> {
+    fn judge(&self) -> BoxFuture<'static, ClusterHealth> {
         let this = self.clone();
         Box::pin(async move {
             let client = this.worker().client;

@@ -1,4 +1,4 @@
-//! Damages the logs of members while they are down. A member gets missing entries from the others. If no member has an
+//! Corrupts the logs of members while they are down. A member gets missing entries from the others. If no member has an
 //! entry any more, the member that needs it stops and reports its index. Nothing is lost silently.
 
 use std::path::PathBuf;
@@ -12,17 +12,17 @@ use crate::ledger::{self, Load};
 use crate::support::{self, Cluster};
 use crate::whole::{FOUND, REPAIRED, agree, bodies, files, flip, places, progress, says, tell, whole};
 
-/// Number of writes in the log before the damage.
+/// Number of writes in the log before the corruption.
 const WRITES: u64 = 500;
 /// Length of the values.
 const WIDTH: usize = 300;
-/// Longest time until a damaged member is healthy again, with a debug build.
+/// Longest time until a corrupt member is healthy again, with a debug build.
 const REPAIR: Duration = Duration::from_secs(10);
 
-/// Damage to the files of a stopped member.
+/// A way to corrupt the files of a stopped member.
 type Hurt = fn(&Cluster, usize);
 
-/// True if the member must report the damage. It does not report what any crash can leave behind.
+/// True if the member must report the corruption. It does not report what any crash can leave behind.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Tells {
     Yes,
@@ -80,7 +80,7 @@ fn gone(cluster: &Cluster, index: usize) {
     std::fs::remove_file(files(cluster, index, "wal", ".log").pop().unwrap()).unwrap();
 }
 
-/// Damages some members while all are down, starts all of them under load, and expects that all are repaired.
+/// Corrupts some members while all are down, starts all of them under load, and expects that all are repaired.
 async fn repaired(hurts: &[(usize, Hurt, Tells)]) {
     let mut cluster = Cluster::start(3, &[]).await;
     let load = Load::start("load/", &cluster.endpoints(), 8, WIDTH);
@@ -103,7 +103,7 @@ async fn repaired(hurts: &[(usize, Hurt, Tells)]) {
     let ledger = load.stop().await;
     whole(&cluster, &ledger).await;
 
-    // The repair is permanent: the next start knows that the damaged places are no longer needed.
+    // The repair is permanent: the next start knows that the corrupt places are no longer needed.
     for (index, _, _) in hurts {
         cluster.kill(*index);
         let before = cluster.log(*index).len();
@@ -132,12 +132,12 @@ async fn holes_on_two_members_in_different_places_are_repaired() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn damage_on_every_member_in_different_places_is_repaired() {
+async fn corruption_on_every_member_in_different_places_is_repaired() {
     repaired(&[(0, middle, Tells::Yes), (1, last, Tells::Yes), (2, holes, Tells::Yes)]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_damaged_or_lost_ledger_is_made_again() {
+async fn a_corrupt_or_lost_ledger_is_made_again() {
     repaired(&[(0, ledger, Tells::No), (1, no_ledger, Tells::Yes)]).await;
 }
 
@@ -190,7 +190,7 @@ async fn put_alone(cluster: &Cluster, key: &str) -> u64 {
 }
 
 /// Removes a stopped member's state, so that it needs its whole log. Otherwise the outcome would depend on timing: a member
-/// writes a checkpoint after half a second without writes, and then no longer needs the damaged entry.
+/// writes a checkpoint after half a second without writes, and then no longer needs the corrupt entry.
 fn remove_checkpoint(cluster: &Cluster, index: usize) {
     let state = files(cluster, index, "state", ".redb").pop().expect("there is a state file");
     std::fs::remove_file(state).unwrap();

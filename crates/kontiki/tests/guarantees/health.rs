@@ -1,4 +1,4 @@
-//! The verdict of both stores, beside the truth: whether a write succeeds.
+//! Compares the cluster health that both stores report with the ground truth: whether a write succeeds.
 
 use std::thread::sleep;
 use std::time::Duration;
@@ -16,7 +16,7 @@ const DELAY: Duration = Duration::from_secs(2);
 
 struct Case {
     cluster: Cluster,
-    /// The command, and where its JSON has the verdict.
+    /// The command, and the location of the health status in its JSON output.
     tool: (&'static str, &'static [&'static str], &'static str),
     names: Vec<String>,
 }

@@ -16,7 +16,7 @@ fn files(dir: &Path) -> Vec<PathBuf> {
     entries.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
 }
 
-/// Waits until the changes up to a timestamp are in a place.
+/// Waits until the changes up to a timestamp are at a destination.
 pub(super) async fn until_saved(terminal: &Terminal, from: &str, at: Timestamp) {
     let reaches = |list: &Value| {
         let end = list["clusters"][0]["restorable"]
@@ -131,7 +131,7 @@ async fn one_keyspace_comes_back_into_a_cluster_that_goes_on() {
     let (earlier, beyond) = (changes.max().unwrap(), commit(&other, &[("a", "beyond")]).await);
     until_saved(terminal, &from, beyond).await;
 
-    // A copy of the place has the gap, and nobody to mend it.
+    // A copy of the destination has the gap, and nobody to repair it.
     let copy = terminal.path("copy");
     for file in files(dir.path()).into_iter().filter(|file| *file != earlier) {
         let to = copy.join(file.strip_prefix(dir.path()).unwrap());
@@ -184,7 +184,7 @@ async fn a_backup_saves_what_has_changed_and_outlives_those_on_which_it_builds()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_damaged_file_is_not_used_again_and_an_unreadable_backup_stops_no_removal() {
+async fn a_corrupt_file_is_not_used_again_and_an_unreadable_backup_stops_no_removal() {
     let dir = tempfile::tempdir().unwrap();
     let flags = [&format!("--backup-to={}", dir.path().display())[..], "--backup-interval=1s", "--backup-retention=2s"];
     let (cluster, from) = (Operated::start(1, &flags).await, format!("--from {}", dir.path().display()));
@@ -266,7 +266,7 @@ async fn a_store_that_has_lost_its_key_writes_nothing_in_the_clear_and_is_named(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restart_leaves_no_gap_and_a_restore_leads_around_damaged_files() {
+async fn a_restart_leaves_no_gap_and_a_restore_leads_around_corrupt_files() {
     let dir = tempfile::tempdir().unwrap();
     let (to, from) = (format!("--backup-to={}", dir.path().display()), format!("--from {}", dir.path().display()));
     let newest = |end: &str| files(dir.path()).into_iter().filter(|file| file.to_string_lossy().ends_with(end)).max();

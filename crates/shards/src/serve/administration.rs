@@ -1,4 +1,4 @@
-//! The orders of operators: they are checked here, and recorded in placement.
+//! Administrative requests from operators: validates them, and records them in the placement service.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ fn invalid<T>(text: String) -> Result<T, Error> {
 }
 
 impl Core {
-    pub(super) async fn steer(&self, order: Steer, deadline: Duration) -> Result<Response, Error> {
+    pub(super) async fn administer(&self, order: Steer, deadline: Duration) -> Result<Response, Error> {
         let update = match order {
             Steer::Join { token, id, client_url, peer_url } => {
                 if let Some(url) =
@@ -72,8 +72,8 @@ impl Core {
             let is_new = table.keyspaces().iter().all(|keyspace| keyspace.name != name);
             Some(table.next_keyspace()).filter(|next| is_new && *next > table.after_last_keyspace())
         };
-        // Replicas of earlier releases do not know the floor, so the first keyspace above it is added with its number. If another
-        // one is first, this is refused, and the keyspace gets the next number below.
+        // Replicas of earlier releases do not know the floor, so the first keyspace above it is added with an explicit
+        // ID. If another request gets there first, this one is rejected, and the code below assigns the next ID.
         if let Some(id) = floor {
             let keyspaces = vec![Keyspace { id, name: name.clone() }];
             let add = Update::Restore { timestamp: Timestamp::ZERO, safe_point: Timestamp::ZERO, keyspaces };
@@ -85,7 +85,7 @@ impl Core {
         self.update(Update::CreateKeyspace(name), deadline).await
     }
 
-    /// The others refuse a removed store at once, so placement must not need its vote any more.
+    /// The other stores reject a removed store immediately, so the placement group must not depend on its vote.
     async fn wait_until_no_voter(&self, store: StoreId, deadline: Duration) -> Result<(), Error> {
         self.refresh_table(deadline).await?;
         let is_drained = {
@@ -108,7 +108,7 @@ impl Core {
         }
     }
 
-    /// Records a plan for a range as it is now.
+    /// Records a plan for the current state of a range.
     async fn plan(
         &self,
         id: RangeId,

@@ -1,8 +1,8 @@
-//! The one fact about tenants that the default tenant's log has: that the cluster has a directory of tenants, and with which members
-//! that group began. All members must agree on this, or the group could be founded twice.
+//! The only fact about tenants in the default tenant's log: that the cluster has a tenant directory, and the initial
+//! members of that group. All members must agree on this fact, or the group could be bootstrapped twice.
 //!
-//! The fact is no row of the state. A checkpoint has it behind its configuration, which a restore replaces. So a cluster that is
-//! restored from a snapshot of the default tenant does not list tenants whose data it lacks.
+//! The fact is not a row of the state. A checkpoint stores it after the configuration, which a restore replaces. A
+//! cluster that is restored from a snapshot of the default tenant therefore does not list tenants whose data it lacks.
 
 use std::sync::Arc;
 
@@ -11,29 +11,30 @@ use kontiki_engine::{COMMAND, decode_configuration, encode_configuration};
 use kontiki_raft::Configuration;
 
 /// Follows the member and the token of an entry, where a command would begin with its version.
-const FOUNDING: u8 = 0x81;
+const BOOTSTRAP: u8 = 0x81;
 /// The member and the token.
 const HEADER_BYTES: usize = 16;
-/// Ends the bytes of a checkpoint that has founders. A configuration ends with a number below 1,000.
+/// Ends the bytes of a checkpoint that records initial members. A configuration ends with a number below 1,000.
 const MAGIC: &[u8; 8] = b"tenants1";
 
-/// The payload of the entry. Only the first one in the log counts.
+/// The payload of the bootstrap entry. Only the first such entry in the log counts.
 pub(crate) fn encode_entry(member: u64, token: u64, founders: &Configuration) -> Bytes {
     let mut out = BytesMut::new();
     out.put_u8(COMMAND);
     out.put_u64_le(member);
     out.put_u64_le(token);
-    out.put_u8(FOUNDING);
+    out.put_u8(BOOTSTRAP);
     encode_configuration(founders, &mut out);
     out.freeze()
 }
 
-/// The founders in an entry without the engine's tag. None for other entries.
+/// The initial members in an entry, given without the engine's tag. None for other entries.
 pub(crate) fn decode_entry(command: &[u8]) -> Option<Configuration> {
-    decode_configuration(command.get(HEADER_BYTES..)?.strip_prefix(&[FOUNDING])?)
+    decode_configuration(command.get(HEADER_BYTES..)?.strip_prefix(&[BOOTSTRAP])?)
 }
 
-/// What a checkpoint keeps beside the state. Without founders it is the configuration alone, as earlier versions expect.
+/// What a checkpoint stores alongside the state. Without initial members, this is just the configuration, as earlier
+/// versions expect.
 pub(crate) fn encode_checkpoint(configuration: &Configuration, founders: Option<&Configuration>) -> Bytes {
     let mut out = BytesMut::new();
     encode_configuration(configuration, &mut out);
@@ -46,7 +47,7 @@ pub(crate) fn encode_checkpoint(configuration: &Configuration, founders: Option<
     out.freeze()
 }
 
-/// The configuration and the founders. None if the bytes are malformed.
+/// The configuration and the initial members. None if the bytes are malformed.
 pub(crate) fn decode_checkpoint(bytes: &[u8]) -> Option<(Configuration, Option<Arc<Configuration>>)> {
     let (bytes, _) = crate::fence::split_checkpoint(bytes);
     let Some(bytes) = bytes.strip_suffix(MAGIC) else { return Some((decode_configuration(bytes)?, None)) };

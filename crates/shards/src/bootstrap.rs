@@ -1,8 +1,9 @@
-//! Decides whether an empty store founds a cluster, if all stores have the same list of addresses.
+//! Decides whether an empty store bootstraps a cluster, given that all stores have the same list of addresses.
 //!
-//! Only the first store of the sorted list ever founds, and only when all others have said that they are empty and have the
-//! same list. It saves its identity before anybody hears of the cluster, so after a crash it either continues or has left no
-//! trace. If it loses its disk later, every store that has joined or begun to join says so, and it founds nothing.
+//! Only the first store in the sorted list ever bootstraps, and only after all other stores have reported that they are
+//! empty and have the same list. That store saves its identity before any other store learns of the cluster, so after a
+//! crash it either continues or has left no trace. If it loses its disk later, every store that has joined or begun to
+//! join reports so, which prevents a second bootstrap.
 
 use std::collections::BTreeSet;
 
@@ -10,23 +11,23 @@ use serde::{Deserialize, Serialize};
 
 use crate::bug::{self, planted};
 
-/// What a store says about itself to one that looks for its cluster.
+/// What a store reports about itself to a store that is looking for its cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Standing {
-    /// It does not know yet whether a cluster has a store at its address.
+    /// The store does not know yet whether a cluster expects a store at its address.
     #[default]
     Starting,
-    /// It has no data, and no cluster has called it.
+    /// The store has no data, and no cluster has contacted it.
     Empty {
-        /// A random number of its process, by which it finds itself in the list.
+        /// A random number that identifies the process, so that it can find itself in the list.
         token: u64,
         /// The addresses of its `--join`, sorted.
         list: Vec<String>,
     },
-    /// It has no data, but has begun to join this cluster, or has the address of one of its stores.
+    /// The store has no data, but has begun to join this cluster, or has the address of one of the cluster's stores.
     Expected(u64),
-    /// It belongs to this cluster.
+    /// The store belongs to this cluster.
     Member(u64),
 }
 
@@ -34,13 +35,14 @@ pub enum Standing {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum NextStep {
-    /// It founds a cluster.
+    /// Bootstrap a new cluster.
+    #[doc(alias = "bootstrap")]
     Found,
-    /// It joins this cluster.
+    /// Join this cluster.
     Join(u64),
-    /// It asks again later, for this reason.
+    /// Ask again later, for this reason.
     Wait(String),
-    /// It ends, for this reason.
+    /// Exit, for this reason.
     Refuse(String),
 }
 
@@ -62,10 +64,10 @@ impl Standing {
                 None => NextStep::Join(cluster),
             };
         }
-        self.check_founding(answers).map_or_else(NextStep::Wait, |()| NextStep::Found)
+        self.check_bootstrap(answers).map_or_else(NextStep::Wait, |()| NextStep::Found)
     }
 
-    fn check_founding(&self, answers: &[(String, Result<Standing, String>)]) -> Result<(), String> {
+    fn check_bootstrap(&self, answers: &[(String, Result<Standing, String>)]) -> Result<(), String> {
         let expected = |whom: &str, cluster: u64| {
             format!(
                 "{whom} is expected by cluster {cluster}, but no store of that cluster in --join is responding: start \
@@ -95,7 +97,7 @@ impl Standing {
                 Err(reason) => return Err(reason.clone()),
             }
         }
-        // One name may lead to any of several stores, and each of them could then take itself for the first.
+        // One name may resolve to several stores, and each of them could then consider itself the first.
         if tokens.len() < 2 || tokens.iter().collect::<BTreeSet<_>>().len() < tokens.len() {
             return Err("to bootstrap a new cluster, --join must list two or more stores, each exactly once".to_owned());
         }
@@ -122,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_first_founds_and_only_if_all_are_empty_and_have_its_list() {
+    fn only_the_first_bootstraps_and_only_if_all_are_empty_and_have_its_list() {
         let [a, b, c] = [1, 2, 3].map(|token| empty(token, "abc"));
         let with = |own, third| step(own, [Some(a.clone()), Some(b.clone()), third]);
         assert_eq!(with(&a, Some(c.clone())), NextStep::Found);

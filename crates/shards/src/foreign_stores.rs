@@ -1,4 +1,4 @@
-//! What a store has lately seen of other clusters, and whether it may serve clients all the same.
+//! Tracks recent contact with stores of foreign clusters, and decides whether this store may still serve clients.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -7,30 +7,31 @@ use std::time::Duration;
 use crate::api::{StoreId, Warning};
 use crate::lock::lock;
 
-/// A warning ends this long after its cause was last seen. That is twice the longest time between two dials of a store.
+/// A warning expires this long after its cause was last seen. This is twice the longest interval between a store's
+/// connection attempts.
 pub const MEMORY: Duration = Duration::from_secs(12);
-/// After a start, a store that has refused clients waits this long for the other cluster to show itself again.
+/// After a restart, a store that was refusing clients waits this long for the foreign cluster to reappear.
 pub const AFTER_START: Duration = Duration::from_secs(3);
-/// Limit for the warnings. Others can cause any number of them.
+/// Maximum number of warnings. Foreign stores can cause arbitrarily many.
 const WARNINGS_MAX: usize = 32;
 const ADDRESS_CHARS_MAX: usize = 300;
 
-/// The warnings about other clusters.
+/// The current warnings about foreign stores.
 #[derive(Default)]
-pub struct Strangers {
-    /// Each with the time at which it ends, and whether it keeps clients away.
+pub struct ForeignStores {
+    /// Each warning with its expiry time, and whether it makes the store refuse clients.
     seen: Mutex<Vec<(Warning, Duration, bool)>>,
-    /// Until this many microseconds on the clock, clients are refused. Every request looks at it.
+    /// Clients are refused until this clock time, in microseconds. Every request checks it.
     refuses_until: AtomicU64,
 }
 
-/// An address that somebody else has sent, fit for logs and terminals.
+/// Sanitizes an address received from a peer, for use in logs and terminals.
 pub fn printable(address: &str) -> String {
     address.chars().filter(|char| !char.is_control()).take(ADDRESS_CHARS_MAX).collect()
 }
 
-impl Strangers {
-    /// Begins or renews a warning.
+impl ForeignStores {
+    /// Raises or renews a warning.
     pub fn note(&self, warning: Warning, refuses_clients: bool, now: Duration) {
         let (mut seen, until) = (lock(&self.seen), now + MEMORY);
         let is_new = !seen.iter().any(|(known, until, _)| *known == warning && now < *until);
@@ -46,7 +47,7 @@ impl Strangers {
         }
     }
 
-    /// The store is at its address again.
+    /// Records that the expected store is back at its address.
     pub fn has_returned(&self, store: StoreId) {
         lock(&self.seen).retain(|(known, ..)| !matches!(known, Warning::Replaced { store: id, .. } if *id == store));
     }
@@ -59,7 +60,7 @@ impl Strangers {
         lock(&self.seen).iter().filter(|(_, until, _)| now < *until).map(|(warning, ..)| warning.clone()).collect()
     }
 
-    /// Why clients are refused, if they are. The clock is read only if that was ever so.
+    /// The reason why clients are refused, if they are. The clock is read only if clients have ever been refused.
     pub fn refusal(&self, now: impl FnOnce() -> Duration) -> Option<String> {
         let until = self.refuses_until.load(Relaxed);
         if until == 0 || now() >= Duration::from_micros(until) {

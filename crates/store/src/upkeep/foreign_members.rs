@@ -1,6 +1,6 @@
-//! Notices that another cluster expects one of its members at this member's address, as after a restore of one member alone.
-//! Its clients and load balancers have this address, too. The members that `--force-new-cluster` has left behind can also be such
-//! a cluster. Then both sides notice it.
+//! Detects that a foreign cluster expects one of its members at this member's address, as happens when a single member
+//! is restored on its own. The clients and load balancers of that cluster use this address too. The members that
+//! `--force-new-cluster` has left behind can also form such a cluster, in which case both sides detect the conflict.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
@@ -15,12 +15,13 @@ use crate::link::{ConflictSource, Link};
 use crate::status::{Conflict, HISTORY_CONFLICT};
 use crate::store::Store;
 
-/// A claim ends this long after the last dial. That is twice the longest time between two.
+/// A foreign cluster's claim expires this long after its last connection attempt. This is twice the longest interval
+/// between attempts.
 pub(crate) const MEMORY: Duration = Duration::from_secs(12);
-/// A member that hears of its removal ends, unless a majority confirms within this time that it is still a member.
+/// A member that is told it was removed exits, unless a majority confirms within this time that it is still a member.
 const APPEAL: Duration = Duration::from_secs(4);
 
-/// A removed member that calls this one.
+/// A removed member that keeps connecting to this member.
 struct Caller {
     since: Duration,
     last: Duration,
@@ -38,10 +39,11 @@ pub(crate) async fn follow(store: Store, mut strangers: watch::Receiver<Option<S
             Ok(Err(_)) => return,
             Err(_) => None,
         };
-        let now = store.0.surroundings.clock.now();
+        let now = store.0.environment.clock.now();
         match stranger {
             Some(Stranger { identity, .. }) if identity.cluster_id == store.0.identity.cluster_id => {
-                // A service manager starts a removed member again and again. Only a process that stays has a majority.
+                // A service manager restarts a removed member repeatedly. Only a process that keeps running has a
+                // majority.
                 let same = removed.get(&identity.member_id).filter(|caller| caller.boot == identity.boot);
                 let since = same.map_or(now, |caller| caller.since);
                 removed.insert(identity.member_id, Caller { since, last: now, boot: identity.boot });
@@ -51,7 +53,8 @@ pub(crate) async fn follow(store: Store, mut strangers: watch::Receiver<Option<S
         }
         foreign = foreign.filter(|(_, last)| now < *last + MEMORY);
         removed.retain(|_, caller| now < caller.last + MEMORY);
-        // A cluster of several members was made on purpose, and a forgotten member of its predecessor must not stop it.
+        // A cluster of several members was created deliberately, and a forgotten member of its predecessor must not
+        // stop it.
         let isolated = has_listed_others && link.configuration.borrow().members().len() == 1;
         let stays = removed.iter().find(|(_, caller)| caller.last >= caller.since + 2 * APPEAL);
         let claim = foreign
@@ -68,7 +71,8 @@ pub(crate) async fn appeal(store: Store, mut verdicts: watch::Receiver<String>, 
     loop {
         let conflict = match tokio::time::timeout(MEMORY, verdicts.changed()).await {
             Ok(Ok(())) => {
-                // A removal by the cluster is committed before anybody says so. After this read it would be applied here.
+                // A removal is committed before any peer reports it, so after this read it would have been applied
+                // here.
                 let is_confirmed = async || {
                     while store.read_barrier().await.is_err() {
                         tokio::time::sleep(APPEAL / 40).await;
@@ -111,7 +115,8 @@ fn left_behind(member: NodeId) -> Conflict {
     Conflict { isolated: false, text }
 }
 
-/// It serves nothing, because clients have the addresses of both clusters, and the operator has chosen the other one.
+/// This member stops serving, because clients have the addresses of both clusters and the operator has chosen the other
+/// cluster.
 fn left_by(address: &str) -> Conflict {
     let text = format!(
         "{HISTORY_CONFLICT}: split brain: the member at {address} has removed this member, which is still part of a \

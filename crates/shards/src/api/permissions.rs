@@ -1,26 +1,28 @@
-//! What the owner of a certificate may do.
+//! Access control (RBAC): what the holder of a certificate may do.
 
 use std::collections::BTreeSet;
 use std::fmt;
 
 use crate::api::scope::Scope;
 
-/// One thing that a client may do.
+/// A permission: one kind of operation that a client may perform.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
+#[doc(alias("permission", "RBAC"))]
 pub enum Right {
-    /// Read keys, and follow their changes.
+    /// Read keys, and subscribe to their change feed.
     Read(Scope),
-    /// The same, and change them.
+    /// Everything that `Read` allows, and write keys.
     Write(Scope),
-    /// See the metrics and the state of the cluster. That includes the keys at which ranges begin, but no values.
+    /// View the metrics and the status of the cluster. This includes the start keys of ranges, but no values.
     Monitor,
-    /// Everything, including the granting of rights.
+    /// Administer the cluster: every operation, including granting permissions.
+    #[doc(alias("administer", "admin"))]
     Steer,
 }
 
 impl Right {
-    /// The opposite of its text.
+    /// Parses the text that `Display` produces.
     pub(crate) fn read(text: &str) -> Option<Right> {
         match text.split_once('-') {
             Some(("read", scope)) => Scope::read(scope).map(Right::Read),
@@ -32,7 +34,7 @@ impl Right {
     }
 }
 
-/// As in the keys of settings, such as `write-7`.
+/// The form used in the keys of settings, such as `write-7`.
 impl fmt::Display for Right {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -44,12 +46,13 @@ impl fmt::Display for Right {
     }
 }
 
-/// The rights that were granted to one name.
+/// The permissions that were granted to one name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[doc(alias("permissions", "RBAC"))]
 pub struct Rights(pub(crate) BTreeSet<Right>);
 
 impl Rights {
-    /// True if one of them is this right, or includes it.
+    /// True if one of the granted permissions equals or includes `wanted`.
     #[must_use]
     pub fn allow(&self, wanted: Right) -> bool {
         let has = |right| self.0.contains(&right);
@@ -62,12 +65,12 @@ impl Rights {
             }
     }
 
-    /// All of them, as they were granted.
+    /// All permissions, as they were granted.
     pub fn granted(&self) -> impl Iterator<Item = Right> {
         self.0.iter().copied()
     }
 
-    /// The keyspaces that they name. One that can be read and written may come twice.
+    /// The keyspaces that the permissions name. A keyspace with both read and write permission may appear twice.
     pub fn keyspaces(&self) -> impl Iterator<Item = u32> {
         self.granted().filter_map(|right| match right {
             Right::Read(Scope::Keyspace(number)) | Right::Write(Scope::Keyspace(number)) => Some(number),

@@ -1,4 +1,4 @@
-//! The commands that change ranges and stores. Most of them wait until the change is complete.
+//! The administrative commands, which change ranges and stores. Most of them wait until the change is complete.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -18,12 +18,12 @@ use super::args::{KeyFlags, Wait};
 use super::cluster::{Cluster, failed, unexpected};
 use super::status;
 
-/// Time between two looks at a change.
+/// Interval between polls for the progress of a change.
 const POLL: Duration = Duration::from_millis(100);
-/// How long `split` waits for placement to know the new ranges.
+/// How long `split` waits for the placement service to learn of the new ranges.
 const REPORTED: Duration = Duration::from_secs(5);
 
-/// Looks again and again until `is_done`. False if the user does not want to wait.
+/// Polls until `is_done`. Returns false if the user does not want to wait.
 async fn until(
     cluster: &Cluster,
     wait: Wait,
@@ -47,7 +47,7 @@ async fn until(
     Ok(true)
 }
 
-/// Ends the wait for a change of a range that has lost its majority, or that needs a store which is down.
+/// Stops waiting for a change if the range has lost its quorum, or needs a store that is down.
 async fn check_possible(
     cluster: &Cluster,
     what: &str,
@@ -63,7 +63,7 @@ async fn check_possible(
     Err(Failure::error(format!("{what} cannot finish, because {reason}")).advising(Some(obstacles(&status))))
 }
 
-/// What may be in the way of a change.
+/// What may be blocking a change.
 fn obstacles(status: &ClusterStatus) -> String {
     let problems = findings::of(status, &[], false).into_iter().filter(|finding| finding.is_problem);
     let problems: Vec<String> = problems.map(|finding| format!("{} {}", finding.what, finding.advice)).collect();
@@ -122,7 +122,7 @@ pub async fn merge(cluster: &Cluster, id: RangeId, wait: Wait) -> Result<Answer,
     Ok(outcome(is_done, format!("Range {id} is now part of range {owner}."), begun, json))
 }
 
-/// Waits until a range is as it should be, as long as the store that is `needed` for that is up.
+/// Waits until a range reaches the desired state, as long as the `needed` store is up.
 async fn until_range(
     cluster: &Cluster,
     id: RangeId,
@@ -153,7 +153,7 @@ pub async fn move_replica(
     cluster.range(range).await?;
     cluster.store(from)?;
     cluster.store(to)?;
-    cluster.steer(Steer::Move { range, from, to }).await?;
+    cluster.administer(Steer::Move { range, from, to }).await?;
     let has_moved = |now: &RangeInfo| now.descriptor.voters.contains(&to) && !now.descriptor.has(from);
     let is_done = until_range(cluster, range, wait, ("the move", to), has_moved).await?;
     let text = |verb: &str| format!("The replica of range {range} {verb} from store {from} to store {to}.");
@@ -179,7 +179,7 @@ pub async fn lead(cluster: &Cluster, range: RangeId, store: StoreId, wait: Wait)
             )));
         }
     }
-    cluster.steer(Steer::Lead(range, store)).await?;
+    cluster.administer(Steer::Lead(range, store)).await?;
     let is_done =
         until_range(cluster, range, wait, ("the leadership transfer", store), |now| now.leader == Some(store)).await?;
     let text = |verb: &str| format!("Store {store} {verb} range {range}.");
@@ -189,7 +189,7 @@ pub async fn lead(cluster: &Cluster, range: RangeId, store: StoreId, wait: Wait)
 pub async fn drain(cluster: &Cluster, store: StoreId, wait: Wait) -> Result<Answer, Failure> {
     cluster.store(store)?;
     let has_room = check_drain(cluster, &cluster.status, store).await?;
-    cluster.steer(Steer::Drain(store)).await?;
+    cluster.administer(Steer::Drain(store)).await?;
     if !has_room {
         let text = format!(
             "Store {store} is down and is draining, but no other store can take its replicas yet. Start a new store \
@@ -213,7 +213,7 @@ fn objected(Finding { what, advice, .. }: Finding) -> Failure {
 
 async fn until_drained(cluster: &Cluster, store: StoreId, wait: Wait) -> Result<bool, Failure> {
     let progress = Progress::of_steps("Replicas left:");
-    // A store may answer with an old view, in which the drain has not begun.
+    // A store may respond with a stale view, in which the drain has not begun.
     let mut has_begun = false;
     until(cluster, wait, &format!("the drain of store {store}"), async || {
         let status = cluster.current().await?;
@@ -236,7 +236,7 @@ async fn until_drained(cluster: &Cluster, store: StoreId, wait: Wait) -> Result<
 
 pub async fn undrain(cluster: &Cluster, store: StoreId) -> Result<Answer, Failure> {
     let was_serving = cluster.store(store)?.info.state == StoreState::Serving;
-    cluster.steer(Steer::Undrain(store)).await?;
+    cluster.administer(Steer::Undrain(store)).await?;
     let what = if was_serving { "was not being drained" } else { "is serving again" };
     Ok(Answer::new(format!("Store {store} {what}."), json!({ "store": store, "done": true })))
 }
@@ -246,7 +246,7 @@ pub async fn remove(cluster: &Cluster, store: StoreId, wait: Wait) -> Result<Ans
     if cluster.store(store)?.info.state == StoreState::Serving || !until_drained(cluster, store, wait).await? {
         return Err(Failure::error(format!("store {store} is not drained")).advising(first));
     }
-    cluster.steer(Steer::Remove(store)).await?;
+    cluster.administer(Steer::Remove(store)).await?;
     let text = format!(
         "Store {store} has been removed. Unless a replacement store is running in its place, stop its process and \
          delete its data directory."
@@ -255,13 +255,13 @@ pub async fn remove(cluster: &Cluster, store: StoreId, wait: Wait) -> Result<Ans
 }
 
 pub async fn balance(cluster: &Cluster, on: bool) -> Result<Answer, Failure> {
-    cluster.steer(Steer::Balance(on)).await?;
+    cluster.administer(Steer::Balance(on)).await?;
     let text = if on { "Balancing is on." } else { "Balancing is off. Lost replicas are still replaced." };
     Ok(Answer::new(text, json!({ "balancing": on })))
 }
 
 pub async fn replicas(cluster: &Cluster, number: u64) -> Result<Answer, Failure> {
-    cluster.steer(Steer::Replicas(number)).await?;
+    cluster.administer(Steer::Replicas(number)).await?;
     let mut text = format!("Each range will have {}.", count(number, "replica"));
     let serving = cluster.status.stores.iter().filter(|store| store.info.state == StoreState::Serving).count() as u64;
     if serving < number {

@@ -18,7 +18,7 @@ pub const UNFINISHED: &str = "member.restoring";
 
 /// Paths in a data directory.
 #[derive(Clone, Debug)]
-pub struct Places {
+pub struct Paths {
     pub member: PathBuf,
     pub identity: PathBuf,
     pub history: PathBuf,
@@ -29,14 +29,14 @@ pub struct Places {
     pub log: PathBuf,
 }
 
-impl Places {
-    pub fn of(options: &Options) -> Places {
-        Places::at(options.data_dir.join("member"), options.wal_dir.clone())
+impl Paths {
+    pub fn of(options: &Options) -> Paths {
+        Paths::at(options.data_dir.join("member"), options.wal_dir.clone())
     }
 
     /// The paths below a member's directory. The log may be elsewhere.
-    pub fn at(member: PathBuf, wal_dir: Option<PathBuf>) -> Places {
-        Places {
+    pub fn at(member: PathBuf, wal_dir: Option<PathBuf>) -> Paths {
+        Paths {
             identity: member.join("identity"),
             history: member.join("history"),
             forced: member.join("forced"),
@@ -48,11 +48,11 @@ impl Places {
         }
     }
 
-    /// Refuses directories and files that other users could have changed, and takes away their right to read.
+    /// Rejects directories and files that other users could have modified, and removes their read permission.
     pub fn make_private(&self, data_dir: &Path) -> Result<(), StartError> {
         let ours = [&self.member, &self.log, &self.state].map(|dir| Place { dir, with_files: true });
-        let places = [&[Place { dir: data_dir, with_files: false }], &ours[..]].concat();
-        for Tightened { path, before, after } in make_private(&places)? {
+        let paths = [&[Place { dir: data_dir, with_files: false }], &ours[..]].concat();
+        for Tightened { path, before, after } in make_private(&paths)? {
             tracing::warn!(
                 path = %path.display(),
                 before = format_args!("{before:04o}"),

@@ -1,6 +1,7 @@
-//! The verdict on a cluster's health agrees with the truth, and its advice heals. `SEEDS=N` tries more seeds.
+//! The reported cluster health matches the ground truth, and following its advice heals the cluster. `SEEDS=N` tries
+//! more seeds.
 
-use kontiki_sim::{Violation, try_etcd_verdict, try_sharded_verdict};
+use kontiki_sim::{Violation, try_etcd_health, try_sharded_health};
 
 use crate::effort;
 
@@ -18,10 +19,10 @@ fn holds(usual: u64, trial: fn(u64) -> Result<usize, Violation>) {
 
 #[test]
 fn etcd() {
-    holds(effort::size(5, 20), try_etcd_verdict);
+    holds(effort::size(5, 20), try_etcd_health);
 }
 
 #[test]
 fn sharded() {
-    holds(effort::size(2, 6), try_sharded_verdict);
+    holds(effort::size(2, 6), try_sharded_health);
 }

@@ -1,5 +1,4 @@
-//! What a member needs from its environment. In a real process this is the operating system, and in tests it can be
-//! simulated.
+//! What a member needs from its environment, which is the operating system in production and can be simulated in tests.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -13,16 +12,17 @@ use kontiki_world::{Clock, Disk, Entropy, RealClock, RealDisk, RealEntropy};
 /// Work that would block its caller.
 pub type Work = Box<dyn FnOnce() + Send>;
 
-/// Disk, time, random numbers, and a place for slow work.
+/// A member's environment: disk, clock, randomness, and a way to run slow work in the background.
 #[derive(Clone)]
+#[doc(alias = "environment")]
 pub struct Surroundings {
     /// The disk with the data directory.
     pub disk: Arc<dyn Disk>,
-    /// The time.
+    /// The clock.
     pub clock: Arc<dyn Clock>,
     /// Random numbers, for IDs and tokens.
     pub entropy: Arc<dyn Entropy>,
-    /// Runs work in the background. Nobody waits for it.
+    /// Runs work in the background. Nothing waits for the result.
     pub aside: Arc<dyn Fn(Work) + Send + Sync>,
     /// How many threads the machine can run at the same time.
     pub cores: usize,
@@ -35,7 +35,7 @@ impl std::fmt::Debug for Surroundings {
 }
 
 impl Surroundings {
-    /// Those of the operating system, in a tokio runtime.
+    /// The environment that the operating system provides, within a tokio runtime.
     pub(crate) fn real() -> Surroundings {
         let blocking = tokio::runtime::Handle::current();
         Surroundings {
@@ -66,7 +66,7 @@ impl Dialing {
 
 /// The connections to the other members.
 pub trait Peers: Send + Sync + std::fmt::Debug {
-    /// Figures for each member.
+    /// Statistics for each member.
     fn statistics(&self) -> BTreeMap<NodeId, PeerStatistics>;
 
     /// Sets the other members with their addresses (`host:port`), and the former members. Must be called after every
