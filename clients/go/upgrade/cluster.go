@@ -140,14 +140,14 @@ func (c *cluster) lead(m *member) {
 	})
 }
 
-// change restarts a member with another build, as docs/etcd/operate.md describes it.
+// change restarts a member with another build, as docs/etcd/upgrade.md describes it.
 func (c *cluster) change(m *member, to build) {
 	m.stop()
 	c.start(m, to)
 }
 
 // start starts a stopped member and waits until it is ready. The release accepts writes before it can forward them, and loses
-// some. So the load keeps away from it meanwhile, as docs/etcd/operate.md says.
+// some. So the load keeps away from it meanwhile, as docs/etcd/upgrade.md says.
 func (c *cluster) start(m *member, b build, flags ...string) {
 	if b.isRelease && c.application != nil {
 		all := c.application.Endpoints()

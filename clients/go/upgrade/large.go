@@ -11,7 +11,7 @@ import (
 // largeKeys is above the number from which on the state file has format 4.
 const largeKeys = 1_510_000
 
-// largeStore lets a store grow into format 4, which the release refuses, and goes back in both ways of docs/etcd/operate.md.
+// largeStore lets a store grow into format 4, which the release refuses, and goes back in both ways of docs/etcd/upgrade.md.
 func largeStore(c *cluster, released, today build) {
 	c.found(today)
 	c.enableUsers()

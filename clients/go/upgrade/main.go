@@ -70,7 +70,7 @@ func thereAndBack(c *cluster, released, today build) {
 	c.enableUsers()
 	l := startLoad(c)
 	defer l.close()
-	// As docs/etcd/operate.md says: the release can lose a write that is on its way to it when it stops as the leader.
+	// As docs/etcd/upgrade.md says: the release can lose a write that is on its way to it when it stops as the leader.
 	changeLeader := func(m, next *member, to build) {
 		if m.build.isRelease {
 			c.lead(next)

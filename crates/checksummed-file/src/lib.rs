@@ -1,4 +1,4 @@
-//! The state files of both stores have a checksum for every block. It is checked below redb, so damage is found before the
+//! The etcd store's state file has a checksum for every block. It is checked below redb, so corruption is found before the
 //! data is used. The bytes are described in `docs/internals/formats/state.md`.
 //!
 //! The checksum is in another block than the data, and includes the salt of the file and the number of the block. So a

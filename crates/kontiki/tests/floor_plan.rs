@@ -131,9 +131,9 @@ fn the_plan_names_the_crates_that_exist() {
 
     let text = read(&root().join("ARCHITECTURE.md"));
     let mut drawn = BTreeMap::new();
-    for line in text.lines().filter_map(|line| line.strip_prefix("floor ")) {
+    for line in text.lines().filter_map(|line| line.strip_prefix("layer ")) {
         let mut words = line.split_whitespace();
-        let floor: u8 = words.next().unwrap().parse().expect("a floor's number");
+        let floor: u8 = words.next().unwrap().parse().expect("a layer's number");
         drawn.insert(words.next().expect("a crate's name").to_owned(), floor);
     }
     let planned: BTreeMap<String, u8> = FLOORS.iter().map(|(name, floor)| ((*name).to_owned(), *floor)).collect();
@@ -142,12 +142,14 @@ fn the_plan_names_the_crates_that_exist() {
 
 #[test]
 fn every_crate_is_described() {
+    let list = read(&root().join("crates/README.md"));
     let text = read(&root().join("ARCHITECTURE.md"));
     for (name, _) in FLOORS {
         assert!(
             text.contains(&format!("**`{name}`**")),
             "ARCHITECTURE.md has no paragraph that begins with **`{name}`**"
         );
+        assert!(list.contains(&format!("`{name}`")), "crates/README.md does not list {name}");
     }
 }
 
@@ -279,6 +281,9 @@ fn manifests() -> BTreeMap<String, toml::Table> {
     let mut found = BTreeMap::new();
     for entry in std::fs::read_dir(root().join("crates")).unwrap() {
         let folder = entry.unwrap().path();
+        if !folder.is_dir() {
+            continue; // the README
+        }
         let manifest: toml::Table = read(&folder.join("Cargo.toml")).parse().unwrap();
         let name = manifest["package"]["name"].as_str().expect("a package has a name");
         let short = name.strip_prefix("kontiki-").unwrap_or(name).to_owned();

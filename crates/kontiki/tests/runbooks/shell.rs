@@ -22,6 +22,7 @@ const PROGRAMS: &[&str] = &[
     "grep",
     "head",
     "install",
+    "mkdir",
     "mv",
     "openssl",
     "rm",

@@ -103,7 +103,7 @@ pub fn plan_with(surveys: &[Survey], lost: &BTreeSet<StoreId>, patience: Patienc
         }
         is_settled &= is_current && group.has_applied_quorum;
     }
-    // A forced range serves its outdated bounds until it is fitted, so nothing is forced while that would have to wait.
+    // A forced range serves nothing until it is fitted, so nothing is forced while that would have to wait.
     let is_expected = |successor: &Successor<'_>| matches!(&successor.origin, Origin::Kept(group) if group.quorum == Quorum::Expected);
     if successors.iter().any(is_expected) {
         forcing.retain(|(_, step)| matches!(step, Step::Wake(_)));

@@ -18,7 +18,7 @@ use crate::serve::core::{Captured, CapturedRange, Core};
 use crate::serve::routing::RequestContext;
 
 const HOLD_MAX: Duration = Duration::from_secs(1);
-/// A backup that is not used for this long is forgotten. Until then its pages of the file are not used again.
+/// A backup that is not used for this long is forgotten. Until then the tables that it reads are not deleted.
 const UNUSED_MAX: Duration = Duration::from_secs(600);
 const BACKUPS_MAX: usize = 16;
 const PAGE_BYTES: usize = 1 << 20;
