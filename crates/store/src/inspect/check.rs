@@ -58,7 +58,8 @@ pub struct LogFigures {
     pub compacted: u64,
     /// The last entry.
     pub last: u64,
-    /// The newest term in the log.
+    /// The term of the last entry. Operators compare logs by it, so it is not the member's current term, which is higher
+    /// if the member has taken part in later elections without receiving their entries.
     pub term: u64,
 }
 
@@ -289,7 +290,7 @@ fn take_log(member: &StoppedMember, identity: Option<&Identity>, inspection: Ins
         bytes: inspection.bytes,
         compacted: group.map_or(0, |group| group.compacted.index.0),
         last: group.map_or(0, |group| group.last.0),
-        term: group.map_or(0, |group| group.hard_state.term.0),
+        term: group.map_or(0, |group| group.runs.last().map_or(group.compacted.term, |run| run.term).0),
     });
     for finding in &inspection.findings {
         let (severity, advice) = match finding {

@@ -55,7 +55,7 @@ impl Made {
             log.save(Write {
                 group: GROUP,
                 ticket: Ticket(1),
-                hard_state: Some(HardState { term: Term(1), voted_for: None }),
+                hard_state: Some(HardState { term: Term(2), voted_for: None }),
                 entries: (first..=last).map(entry).collect(),
             });
             while let Some(job) = log.start_write() {
@@ -98,6 +98,11 @@ fn log_and_state_that_fit_are_whole() {
         assert_eq!(report.log.unwrap().last, 9);
         assert_eq!(report.state.as_ref().map_or(0, |state| state.keys), state);
     }
+}
+
+#[test]
+fn a_vote_in_a_later_term_does_not_make_a_log_look_newer() {
+    assert_eq!(Made::of(5, 1, 9).check().log.unwrap().term, 1);
 }
 
 #[test]
