@@ -35,7 +35,7 @@ async fn a_store_keeps_its_id_and_its_data_in_a_moved_directory() {
     stores[2].end(Signal::TERM);
     shell.run(&next_step());
     let checked = shell.run(&next_step());
-    assert!(checked.contains("store 3 of cluster") && checked.contains("ssd/kontiki/data is whole"), "{checked}");
+    assert!(checked.contains("store 3 of cluster") && checked.contains("ssd/kontiki/data is intact"), "{checked}");
     shell.run(&next_step());
     let moved = shell.start("kontiki store --config-file store.yaml --report-interval=50ms");
     moved.line_with("ready to serve client requests");
