@@ -22,11 +22,11 @@ impl<'de, E: Deserialize<'de> + Into<i32>> Visitor<'de> for Written<E> {
     type Value = Number<E>;
 
     fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("the name or the number of a value")
+        formatter.write_str("an enum name or number")
     }
 
     fn visit_i64<X: Error>(self, number: i64) -> Result<Number<E>, X> {
-        let number = i32::try_from(number).map_err(|_| X::custom(format!("{number} is not a number of 32 bits")))?;
+        let number = i32::try_from(number).map_err(|_| X::custom(format!("{number} is not a 32-bit integer")))?;
         Ok(Number(number, PhantomData))
     }
 

@@ -121,7 +121,9 @@ fn packed_or_piped(path: &Path) -> io::Result<Option<Box<dyn Read>>> {
         return Err(io::Error::other(format!("the path is a directory, not a regular file. {advice}")));
     }
     if kind.is_char_device() {
-        return Err(io::Error::other("the input is a terminal or another device, not a regular file or a pipe"));
+        return Err(io::Error::other(
+            "the input is a terminal or another device, not a regular file or a pipe. Specify a file, or use a pipe",
+        ));
     }
     // Where `/dev/fd/N` only duplicates a descriptor, a second reader would start after the bytes that are read here.
     let shares_offset = is_descriptor_path(path) && platform::current().reopen_path(&file).is_none();

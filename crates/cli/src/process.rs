@@ -43,8 +43,8 @@ pub fn check_file_limit() -> Result<(), String> {
     let Some(bytes) = getrlimit(Resource::Fsize).current else { return Ok(()) };
     if bytes < FILE_BYTES_MIN {
         return Err(format!(
-            "the file size limit of this process is {bytes} bytes, but at least {FILE_BYTES_MIN} are required: \
-             raise the limit (ulimit -f unlimited, or LimitFSIZE=infinity in a systemd unit)"
+            "this process's file size limit is {bytes} bytes, but at least {FILE_BYTES_MIN} are required: raise the \
+             limit (ulimit -f unlimited, or LimitFSIZE=infinity in a systemd unit)"
         ));
     }
     tracing::warn!(

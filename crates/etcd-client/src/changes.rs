@@ -137,7 +137,7 @@ impl<'a> Changes<'a> {
         if answer.compact_revision > 0 {
             return Err(Failure::error(format!(
                 "cannot continue the watch: the server has compacted its history up to revision {}, but the watch \
-                 needs revision {}. Start again with a full copy",
+                 needs revision {}. Start over with a full copy",
                 answer.compact_revision, self.next
             )));
         }

@@ -215,7 +215,8 @@ fn way_out(trouble: &Trouble) -> String {
             "run `kontiki ranges` with the same --endpoints to see the health of a sharded cluster".to_string()
         }
         Cause::Hidden => {
-            "it runs and its peers are connected to it, so check its --advertise-client-urls and the firewall"
+            "the member is running and its peers are connected to it, so check its --advertise-client-urls and the \
+             firewall"
                 .to_string()
         }
         Cause::Unseen => "check the member with `kontiki ctl status`".to_string(),
@@ -224,7 +225,7 @@ fn way_out(trouble: &Trouble) -> String {
         Cause::OtherHistory => KEEP_BOTH.to_string(),
         Cause::Away => "try again when a majority of the members is running and responding".to_string(),
         Cause::Settings => {
-            "fix the flags or the ETCDCTL_ environment variables as the error describes, then try again".to_string()
+            "fix the flags or the ETCDCTL_ environment variables as described in the error, then try again".to_string()
         }
     }
 }
@@ -488,10 +489,11 @@ fn unheard(rows: &[Row], answered: &BTreeMap<u64, &StatusResponse>, facts: &Fact
         |row: &&Row| answered.get(&row.id).is_some_and(|status| status.leader != 0 && status.errors.is_empty());
     for row in rows.iter().filter(|row| facts.unheard.contains(&row.id)).filter(notices_nothing) {
         let what = format!(
-            "{} receives messages from the leader, but its own requests to the leader get no response",
+            "{} is receiving messages from the leader, but its own requests to the leader get no response",
             row.name
         );
-        let advice = "check the network from this member to the other members' peer URLs, and the latency of its disk";
+        let advice = "check the network from this member to the other members' peer URLs, and this member's disk \
+            latency";
         findings.push(Finding::problem("member-cut-off", what, advice).about(row.id));
     }
 }

@@ -168,7 +168,7 @@ pub fn advice(refusal: Refusal, names: Names) -> Option<String> {
         Refusal::UnhealthyCluster => Some(
             "The membership was not changed, because the running members might not form a quorum afterwards. Run \
              `kontiki ctl status` to see which members are down, and start or remove them first. A member counts as \
-             running five seconds after it starts."
+             running only after it has been up for five seconds."
                 .to_owned(),
         ),
         _ => None,

@@ -17,7 +17,10 @@ pub fn end_repetition(data_dir: &Path) {
         && let Err(error) = fs::remove_file(&path)
         && error.kind() != std::io::ErrorKind::NotFound
     {
-        tracing::warn!(%error, path = %path.display(), "cannot remove the marker file of the last restore; delete it \
-                                                        manually");
+        tracing::warn!(
+            %error,
+            path = %path.display(),
+            "cannot remove the marker file left by the last restore; delete it manually"
+        );
     }
 }

@@ -204,7 +204,7 @@ pub fn inherit(shared: &BackupState, repository: &mut Repository) -> Result<(), 
         // Some buckets let no file be replaced.
         Err(error) => tracing::warn!(
             %error,
-            "cannot update the list of inherited backups; leaving those backups untouched"
+            "cannot update the list of backups inherited from earlier versions; leaving those backups untouched"
         ),
     }
     Ok(())

@@ -246,9 +246,8 @@ impl Recorder<'_> {
         if number > 1 && past.chain.is_none() {
             tracing::warn!(
                 folder = repository.show(),
-                "the existing backups of this cluster lineage do not lead to this member's state, because its data \
-                 directory was copied or rolled back; keeping those backups and writing new ones to a separate \
-                 directory"
+                "this member's state does not follow from the existing backups, because its data directory was copied \
+                 or rolled back; keeping those backups and writing new ones to a separate directory"
             );
         }
         shared.store.backups().branch.store(number, Relaxed);
@@ -283,7 +282,7 @@ impl Recorder<'_> {
         self.notes = match chain.notes.map(|name| segment::read(&repository, &name)) {
             Some(Ok(records)) => records.into_iter().flat_map(|record| record.notes).collect(),
             Some(Err(error)) => {
-                tracing::warn!(%error, "cannot continue the existing change log");
+                tracing::warn!(%error, "cannot continue the existing change log; starting a new one");
                 return self.begin(duty, repository, claim);
             }
             None => Vec::new(),

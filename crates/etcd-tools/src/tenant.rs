@@ -201,7 +201,7 @@ pub fn run(args: TenantArgs) -> ExitCode {
 fn carry_out(TenantArgs { mut settings, command }: TenantArgs) -> Result<(), Failure> {
     let format = settings.format()?;
     if matches!(format, Format::Fields | Format::Protobuf) {
-        return Err(Failure::feature("tenant commands support only the output formats simple, json and table"));
+        return Err(Failure::feature("tenant commands support only the simple, json and table output formats"));
     }
     if settings.tenant.is_some() {
         return Err(Failure::arguments(
@@ -220,7 +220,9 @@ fn carry_out(TenantArgs { mut settings, command }: TenantArgs) -> Result<(), Fai
         TenantCommand::Create { name, change } => ask(Method::PUT, format!("/{name}"), json!(change.change()))?,
         TenantCommand::Set { name, change } => match change.change() {
             change if change == Change::default() => {
-                return Err(Failure::arguments("no setting to change was specified: see `kontiki tenant set --help`"));
+                return Err(Failure::arguments(
+                    "no settings to change were specified: see `kontiki tenant set --help`",
+                ));
             }
             change => ask(Method::PATCH, format!("/{name}"), json!(change))?,
         },

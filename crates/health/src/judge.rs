@@ -267,9 +267,10 @@ impl Observation {
                 format!("Check the network between {names} and the rest of the cluster."),
                 Some(Remedy::NetworkOf(list)),
             ),
-            Abandoned => {
-                (format!("Add a replacement for {names}. If you already have, wait for the replicas to move."), None)
-            }
+            Abandoned => (
+                format!("Add a replacement for {names}. If you have already done so, wait for the replicas to move."),
+                None,
+            ),
             Hidden => (format!("Find out why clients cannot reach {names} at the advertised client address."), None),
             Works | Unchecked => return None,
         })

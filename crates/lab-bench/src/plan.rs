@@ -65,7 +65,8 @@ pub enum BadInput {
     #[error("--write-out: the report can only be printed as simple or json")]
     Form,
     #[error(
-        "the CPU time and memory of other processes can be measured only on Linux; --pids and `bench tenants` need them"
+        "--pids and `bench tenants` need the CPU time and memory of other processes, which can be measured only on \
+         Linux"
     )]
     PidsNeedLinux,
     #[error(

@@ -107,8 +107,8 @@ async fn test(stores: &mut Stores, args: &BenchArgs) -> Result<Report, String> {
     };
     let late = |_| {
         format!(
-            "{RECOVERY_TIMEOUT:?} after the last fault, a store is still not responding or a range is still \
-             under-replicated"
+            "a store is still not responding, or a range is still under-replicated, {RECOVERY_TIMEOUT:?} after the \
+             last fault"
         )
     };
     tokio::time::timeout(RECOVERY_TIMEOUT, recovering).await.map_err(late)??;
@@ -120,7 +120,8 @@ async fn test(stores: &mut Stores, args: &BenchArgs) -> Result<Report, String> {
     let ranges = ranges::check(&patient, RECOVERY_TIMEOUT).await?;
     let (writes, transfers) = (writers::check(&patient, &writes).await?, bank::check(&patient, &transfers).await?);
     if writes.acknowledged == 0 || transfers.acknowledged == 0 {
-        return Err("the run is inconclusive: either no write or no transfer was acknowledged".to_owned());
+        return Err("the run is inconclusive: it needs at least one acknowledged write and one acknowledged transfer"
+            .to_owned());
     }
     let (seed, changes, ranges) = (args.seed, seen.counts(&ranges), ranges.len());
     Ok(Report { seconds, seed, faults, changes, ranges, writes, transfers, audits, seconds_to_recover })

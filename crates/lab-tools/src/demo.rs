@@ -87,10 +87,10 @@ fn members(text: &str) -> Result<usize, String> {
         "1" => Ok(1),
         "3" => Ok(3),
         "5" => Ok(5),
-        _ => {
-            Err("must be 1, 3 or 5: an even number of members tolerates no more failures than the odd number below it"
-                .to_owned())
-        }
+        _ => Err(
+            "must be 1, 3 or 5: an even number of members tolerates no more failures than the next lower odd number"
+                .to_owned(),
+        ),
     }
 }
 

@@ -42,7 +42,8 @@ pub enum Finding {
     },
     /// A header or directory was damaged; its copy in the segment's ledger is valid.
     #[error(
-        "log: {}: the header at byte {offset} was corrupt ({damage}); its copy in the ledger is valid",
+        "log: {}: the header at byte {offset} was corrupt ({damage}); its copy in the ledger (the segment's index \
+         file) is valid",
         .file.display()
     )]
     Restored {
@@ -55,7 +56,8 @@ pub enum Finding {
     },
     /// A ledger was damaged or missing, but its segment is valid. Opening the log writes the ledger again.
     #[error(
-        "log: {}: the ledger was corrupt at byte {offset} ({damage}); it can be rebuilt from its segment",
+        "log: {}: the ledger was corrupt at byte {offset} ({damage}); this index file is rebuilt automatically from \
+         its segment when the log is opened",
         .file.display()
     )]
     Ledger {
@@ -67,7 +69,7 @@ pub enum Finding {
         damage: Damage,
     },
     /// A segment's file is missing, or shorter than it was when it was created.
-    #[error("log: {}: {damage}; the segment's ledger still identifies the lost entries", .file.display())]
+    #[error("log: {}: {damage}; the segment's ledger (index file) still identifies the lost entries", .file.display())]
     Short {
         /// The segment.
         file: PathBuf,

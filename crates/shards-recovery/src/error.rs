@@ -29,7 +29,7 @@ pub enum BackupError {
     ChangesGone(Timestamp),
     #[error("garbage collection removed some changes before they were saved, so a new backup will be taken")]
     ChangesCollected,
-    #[error("all earlier backups have disappeared from the backup destination. Check that it is mounted")]
+    #[error("all earlier backups have disappeared from the backup destination. Check that the destination is mounted")]
     BackupsGone,
     #[error(
         "the backup destination has files dated up to {}, which is ahead of the cluster's timestamps. Check the clocks",
@@ -42,8 +42,8 @@ pub enum BackupError {
     )]
     LayerNotShared { path: String },
     #[error(
-        "store {other} cannot see in {destination} the files that store {writer} writes to its backup destination. All \
-         stores must use the same destination: a directory must be shared, for example over NFS"
+        "store {other} looked in {destination} but cannot see the files that store {writer} writes to its backup \
+         destination. All stores must use the same destination: a directory must be shared, for example over NFS"
     )]
     NotShared { writer: StoreId, other: StoreId, destination: String },
     #[error(
@@ -66,7 +66,10 @@ pub enum BackupError {
     Capture(#[from] CaptureError),
     #[error(transparent)]
     Cluster(#[from] TxnError),
-    #[error("the cluster has started a new backup timeline")]
+    #[error(
+        "the cluster has started a new backup timeline (a separate series of backups); the change log restarts \
+        automatically"
+    )]
     NewTimeline,
     #[error("this store is no longer the leader of the placement service")]
     Deposed,

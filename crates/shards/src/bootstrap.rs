@@ -86,8 +86,8 @@ impl Standing {
                 Ok(Standing::Empty { token, list }) if list == own_list => tokens.push(token),
                 Ok(Standing::Empty { list, .. }) => {
                     return Err(format!(
-                        "{address} is also empty, but has a different --join ({}): give every store the same list, and \
-                         include all the stores in it",
+                        "{address} also has an empty data directory, but has a different --join ({}): give every store \
+                         the same list, and include all the stores in it",
                         list.join(",").escape_debug()
                     ));
                 }
@@ -104,7 +104,10 @@ impl Standing {
         if tokens[0] == own {
             Ok(())
         } else {
-            Err(format!("all listed stores are empty; waiting for {} to bootstrap the cluster", answers[0].0))
+            Err(format!(
+                "all listed stores have empty data directories; waiting for {} to bootstrap the cluster",
+                answers[0].0
+            ))
         }
     }
 }

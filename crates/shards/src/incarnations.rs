@@ -26,8 +26,8 @@ const INCARNATIONS_SKIPPED: u64 = 1 << 32;
 pub const OUTDATED: &str = "this data directory is a stale copy or was rolled back: other stores have seen a later \
     state of this store. Using it could make the cluster lose acknowledged writes. Start the store with its most \
     recent data directory. If that directory is lost, run `kontiki ranges drain` for this store, and start a new store \
-    with an empty data directory and --join. Only if a majority of the stores have nothing but stale copies, start \
-    them once with --accept-older-data";
+    with an empty data directory and --join. As a last resort, if a majority of the stores have only stale copies, \
+    start them once with --accept-older-data";
 
 /// A point in the lifetime of a data directory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -50,7 +50,10 @@ pub(crate) fn provider(files: &TlsFiles) -> Result<Arc<CryptoProvider>, TlsError
         return Ok(Arc::new(provider));
     }
     if files.min_version == Some(TlsVersion::Tls13) {
-        return Err(TlsError::new(FLAG, "cannot be set if --tls-min-version allows only TLS 1.3"));
+        return Err(TlsError::new(
+            FLAG,
+            "cannot be set if --tls-min-version allows only TLS 1.3, whose cipher suites are not configurable",
+        ));
     }
     let mut chosen = Vec::new();
     for name in &files.cipher_suites {

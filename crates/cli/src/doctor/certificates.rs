@@ -121,7 +121,7 @@ fn judge(certificate: &Validity, place: &str, now: f64, renew: &str) -> Option<F
     if left < 0.0 {
         Some(Finding::new("certificate-expired", format!("{it} expired {} ago", span(left.round())), renew))
     } else if early > 0.0 {
-        let advice = "check the clocks of this machine and of the machine that issued the certificate";
+        let advice = "check the clocks on this machine and on the machine that issued the certificate";
         Some(Finding::new(
             "certificate-not-yet-valid",
             format!("{it} is not valid for another {}", span(early.ceil())),

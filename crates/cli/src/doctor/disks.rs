@@ -97,7 +97,7 @@ fn directory(path: &Path, directory: &Directory, process: Process, slow_sync: Du
             facts.push(format!("median fsync latency {}", span(median)));
             if median > limit || disk.appends >= 100 && tail > 10.0 * limit {
                 let what = format!(
-                    "fsync latency in {shown} is {} at the median and {} at the 99th percentile",
+                    "fsync latency in {shown} is {} (median) and {} (99th percentile)",
                     span(median),
                     span(tail)
                 );
@@ -147,8 +147,8 @@ fn file_system(path: &Path, mount: &Mount, noun: &str) -> Vec<Finding> {
     }
     if mount.options.iter().any(|option| option == "ro") {
         let advice = format!(
-            "remount the file system read-write, because a {noun} cannot run on it otherwise. Check for disk errors \
-             first, which can make a file system read-only"
+            "remount the file system read-write; a {noun} cannot run on it otherwise. First check for disk errors, \
+             which can make a file system read-only"
         );
         let finding = Finding::new("data-dir-unusable", format!("{on}, which is mounted read-only"), advice);
         findings.push(finding.run(["dmesg --level=err,warn | tail".into()]));

@@ -200,7 +200,7 @@ impl<S: StateMachine> Engine<S> {
 
     /// Wakes the groups that are affected by the loss or return of another process.
     fn process_changed(&mut self, change: Change) -> Result<(), EngineError> {
-        tracing::debug!(?change, "the status of a peer changed");
+        tracing::debug!(?change, "a peer's status changed");
         match change {
             Change::Lost(process) => self.shared.away.insert(process),
             Change::Back(process) => self.shared.away.remove(&process),

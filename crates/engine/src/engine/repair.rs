@@ -292,7 +292,7 @@ impl<S: StateMachine> Engine<S> {
             }
             Scrubbed::State(_, Ok(_)) => Ok(()),
             Scrubbed::State(id, Err(error)) if error.damaged => {
-                tracing::warn!(group = id.0, %error, "the background scrub found corruption in the state of a replica");
+                tracing::warn!(group = id.0, %error, "the background scrub found corruption in a replica's state");
                 self.state_is_corrupt(id)
             }
             Scrubbed::State(_, Err(error)) => Err(error.into()),

@@ -114,7 +114,7 @@ impl Sending {
                     tracing::warn!(
                         member = %from,
                         ?pause,
-                        "sending a snapshot to a peer failed again; see the logs of both nodes for the cause"
+                        "sending a snapshot to a peer failed again; see both nodes' logs for the cause"
                     );
                     *until = now + pause;
                 }

@@ -41,7 +41,7 @@ fn auto(mode: &str, retention: &str) -> Result<AutoCompaction, ConfigError> {
         ("revision", None) => Err(value_error(flag, format!("{retention:?} is not a number of revisions"))),
         (_, Some(hours)) => match u64::try_from(hours).ok().and_then(|hours| hours.checked_mul(3600)) {
             Some(seconds) => Ok(AutoCompaction::Periodic(Duration::from_secs(seconds))),
-            None => Err(value_error(flag, format!("{hours} hours is too long a retention period"))),
+            None => Err(value_error(flag, format!("a retention period of {hours} hours is too long"))),
         },
         (_, None) => {
             let time =

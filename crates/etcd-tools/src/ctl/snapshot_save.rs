@@ -127,7 +127,7 @@ impl Saving {
         });
         fs::rename(&self.path, &kept).map_err(|error| failed("rename", &self.path, &error))?;
         eprintln!(
-            "Warning: this snapshot (cluster {:x}, revision {}) is not a successor of the snapshot it replaces \
+            "Warning: this snapshot (cluster {:x}, revision {}) is not a later version of the snapshot it replaces \
              (cluster {:x}, revision {}), so the previous file was kept as {}",
             new.cluster_id,
             new.revision,

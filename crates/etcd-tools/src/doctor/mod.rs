@@ -56,7 +56,9 @@ async fn examine(args: DoctorArgs, specialist: Specialist) -> Result<bool, Strin
     let is_json = match settings.write_out.as_str() {
         "simple" => false,
         "json" => true,
-        other => return Err(format!("--write-out {other}: the doctor supports only the formats simple and json")),
+        other => {
+            return Err(format!("--write-out {other}: `kontiki doctor` supports only the simple and json formats"));
+        }
     };
     let path = |path: &Option<String>| path.as_ref().map(Into::into);
     let (ca_file, cert_file, key_file) =

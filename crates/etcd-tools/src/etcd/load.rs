@@ -90,7 +90,7 @@ fn version(database: &Database, meta: &Meta, key: &[u8], row: Bytes) -> Result<O
         return Ok(None);
     }
     let kv = mvccpb::KeyValue::decode(row).ok().filter(|kv| deleted || kv.mod_revision == revision);
-    let kv = kv.ok_or_else(|| database.damaged(format!("a key of revision {revision} is unreadable")))?;
+    let kv = kv.ok_or_else(|| database.damaged(format!("a key at revision {revision} is unreadable")))?;
     let mvccpb::KeyValue { key, create_revision, version, value, lease, .. } = kv;
     Ok(Some(Written {
         kv: KeyValue { key, create_revision, mod_revision: revision, version, value, lease },

@@ -101,9 +101,9 @@ pub fn replay(directory: &mut Directory, loader: &mut Loader) -> Result<u64, Err
             Stop::Unknown => Error::File(FileError::unusable(
                 &path,
                 format!(
-                    "log entry {} has not been applied to the database, and its effect depends on the version of \
-                     etcd. Let etcd apply the entry: start etcd, write any key, stop etcd with SIGTERM, and run the \
-                     import again",
+                    "log entry {} has not been applied to the database, and its effect depends on the etcd version. \
+                     Let etcd apply the entry: start etcd, write any key, stop etcd with SIGTERM, and run the import \
+                     again",
                     entry.index
                 ),
             )),

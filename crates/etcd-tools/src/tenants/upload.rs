@@ -43,8 +43,8 @@ impl Admin {
         }
         if !exists && restore.replace.is_some() {
             eprintln!(
-                "WARNING: there is no tenant {name:?} to replace, so a new tenant is created with default limits and \
-                 no dedicated port"
+                "WARNING: there is no tenant {name:?} to replace, so a new tenant will be created with default limits \
+                 and no dedicated port"
             );
         }
         if exists && restore.replace.is_none() {

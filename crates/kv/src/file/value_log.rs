@@ -186,7 +186,7 @@ impl KeptSegments {
     fn read_at(&self, value: LogPointer, offset: u64, out: &mut [u8]) -> Result<(), KvError> {
         self.0.log.read(value.segment, offset, out).map_err(|error| match error.kind() {
             io::ErrorKind::NotFound => value.damaged("the segment is missing"),
-            io::ErrorKind::UnexpectedEof => value.damaged("the segment ends before the value does"),
+            io::ErrorKind::UnexpectedEof => value.damaged("the value extends past the end of the segment"),
             _ => KvError::from_io("reading a large value of", error),
         })
     }

@@ -70,7 +70,8 @@ pub(crate) fn from_head(
     written_at(base, at, values)
 }
 
-const LOST: KvError = KvError::Damaged { table: Table::Revisions, what: "a version is not where its key says" };
+const LOST: KvError =
+    KvError::Damaged { table: Table::Revisions, what: "a key's version is missing from its recorded location" };
 
 /// The value of a key's newest version, if the key's head does not have it.
 fn newest_value(base: &Base, newest: &Version) -> Result<Bytes, KvError> {

@@ -176,6 +176,6 @@ fn hash_of(base: Base) -> Result<u32, KvError> {
     let moment: Moment<'_> = state.moment();
     hash::hash(moment).map_err(|failure| match failure {
         Failure::Storage(error) => error,
-        Failure::Operation(_) => KvError::Damaged { table: Table::Meta, what: "revisions contradict each other" },
+        Failure::Operation(_) => KvError::Damaged { table: Table::Meta, what: "revisions are inconsistent" },
     })
 }

@@ -61,7 +61,7 @@ pub async fn scan(client: &Client, prefix: &str, rows: u64, value: &Bytes, time:
             found += pairs.len() as u64;
         }
         if found != rows {
-            return Err(Error::Invalid(format!("{rows} rows were written, and {found} were found")));
+            return Err(Error::Invalid(format!("{rows} rows were written, but {found} were found")));
         }
         read += found;
     }

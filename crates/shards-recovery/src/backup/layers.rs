@@ -94,6 +94,6 @@ fn warn_of(problem: &BackupError, job: &Job) {
     tracing::warn!(
         %problem,
         range = job.range.id.0,
-        "cannot read an earlier backup, so this range is backed up in full"
+        "cannot read an earlier backup, so this range will be backed up in full"
     );
 }

@@ -31,7 +31,7 @@ pub fn apply(repository: &Repository, rule: Retention, scheduled: bool) -> Resul
             Ok(manifest) => inherited.extend(manifest.layers().map(|layer| (layer.backup, layer.range))),
             // It may be for a key that was given up. That must not keep everything after it.
             Err(problem) => {
-                tracing::warn!(%problem, "cannot read a backup, so all files that it might depend on are kept");
+                tracing::warn!(%problem, "cannot read a backup, so any files that it might depend on will be kept");
                 unknown_until = unknown_until.max(backup.base);
             }
         }

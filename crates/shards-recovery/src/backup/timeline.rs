@@ -107,8 +107,8 @@ pub async fn start(client: &Client, backups: &[Backup], log: &ChangeLog) -> Resu
         // Earlier releases announce nothing, so their files may also be from a past that the cluster has forgotten.
         if is_forgotten(client, files, &found).await? {
             tracing::warn!(
-                "starting a new backup timeline, because this cluster has no record of its most recent backups; this \
-                 happens after an upgrade or after disks were rolled back"
+                "starting a new backup timeline (a separate series of backups), because this cluster has no record of \
+                 its most recent backups; this happens after an upgrade or after disks were rolled back"
             );
             client.decide(&Decision::Restored(now)).await?;
             return Ok(now);

@@ -20,8 +20,8 @@ pub enum RestoreError {
     #[error("the latest state cannot be restored: the change log from {} to {} is missing", time(*.end), time(*.next))]
     Gap { end: Timestamp, next: Timestamp },
     #[error(
-        "the latest state cannot be restored: a forced recovery or a similar event started a new timeline at {}, and \
-         that timeline has no backup yet",
+        "the latest state cannot be restored: a forced recovery or a similar event started a new backup timeline (a \
+         separate series of backups) at {}, and that timeline has no backup yet",
         time(*.start)
     )]
     TimelineWithoutBackup { end: Timestamp, start: Timestamp },
@@ -152,7 +152,9 @@ impl RestoreError {
                 "Start the stores with empty data directories, and restore before clients connect.".to_owned()
             }
             RestoreError::OtherRestore { .. } => {
-                "Run that restore again without specifying a different --time, or start a new cluster.".to_owned()
+                "To finish the earlier restore, run it again with the same --time. Otherwise, restore into a new \
+                 cluster."
+                    .to_owned()
             }
             RestoreError::Unfinished(_) => {
                 "The restore has not finished. Client requests are rejected until you run the same command again."

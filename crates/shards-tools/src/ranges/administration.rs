@@ -219,7 +219,7 @@ async fn until_drained(cluster: &Cluster, store: StoreId, wait: Wait) -> Result<
         let status = cluster.current().await?;
         let now = status.stores.iter().find(|now| now.info.id == store).ok_or_else(unexpected)?;
         if now.info.state == StoreState::Serving {
-            let stopped = || Failure::error(format!("the drain of store {store} was cancelled"));
+            let stopped = || Failure::error(format!("the drain of store {store} was canceled"));
             return if has_begun { Err(stopped()) } else { Ok(false) };
         }
         has_begun = true;

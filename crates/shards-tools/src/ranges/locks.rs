@@ -185,8 +185,8 @@ pub async fn collect_garbage(cluster: &Cluster, keep: Duration, by_timestamps: b
     }
     if let Some(clocks) = behind {
         text += &format!(
-            "\nThe cluster's timestamps are {} ahead of the stores' clocks, so --keep was counted back from the \
-             clocks. If the timestamps have been ahead for longer than --keep, use --by-timestamps.",
+            "\nThe cluster's timestamps are {} ahead of the stores' clocks, so --keep was measured from the clock \
+             time. If the timestamps have been ahead for longer than --keep, use --by-timestamps.",
             duration(now.physical() - clocks)
         );
     }

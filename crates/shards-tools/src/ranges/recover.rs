@@ -44,7 +44,8 @@ pub async fn run(cluster: &Cluster, lost: &BTreeSet<StoreId>, accepts_loss: bool
     let named = list(&lost.iter().copied().collect::<Vec<_>>());
     let mut text = match losses.is_empty() {
         true => format!(
-            "No data is lost without these stores: {named}. The placement service and all ranges still have a quorum."
+            "No data is lost by removing these stores: {named}. The placement service and all ranges still have a \
+             quorum."
         ),
         false => format!(
             "Recovering without these stores ({named}) has the following effects:\n  {}\n{CONSEQUENCES}",

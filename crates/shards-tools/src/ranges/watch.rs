@@ -84,8 +84,8 @@ fn ended(error: TxnError, resolved: Timestamp) -> Failure {
                 time(safe_point)
             );
             let advice = format!(
-                "The earliest possible start is --since {safe_point}. To keep more history in future, raise --gc-keep, \
-                 or the keyspace's --keep if it has one."
+                "The earliest possible start is --since {safe_point}. To keep more history in the future, raise \
+                 --gc-keep, or the keyspace's --keep if it has one."
             );
             Failure::error(text).advising(Some(advice))
         }

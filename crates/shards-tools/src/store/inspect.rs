@@ -19,7 +19,7 @@ const KEYSPACE_BYTES: usize = 4;
 fn refuse(flags: &[(&str, bool)]) -> Result<(), String> {
     let given = flags.iter().find(|(_, is_given)| *is_given);
     given.map_or(Ok(()), |(flag, _)| {
-        Err(format!("--{flag} is for the etcd store, but this is the data directory of a sharded store"))
+        Err(format!("--{flag} applies only to the etcd store, but this is the data directory of a sharded store"))
     })
 }
 

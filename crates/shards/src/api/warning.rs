@@ -52,8 +52,8 @@ impl Warning {
                 if *ahead_ms > 0 { "ahead of" } else { "behind" }
             ),
             Warning::ClocksDisagree { by_ms } => format!(
-                "The stores' clocks differ by {} s, and no majority agrees on the time. Keys with a TTL may expire \
-                 late by that much.",
+                "The stores' clocks differ by {} s, and no majority agrees on the time. Keys with a TTL may expire up \
+                 to that much later than expected.",
                 by_ms.saturating_add(500) / 1_000
             ),
             Warning::Claimed { store, cluster, expected, address } => format!(

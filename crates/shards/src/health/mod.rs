@@ -332,7 +332,7 @@ fn of_store(
         )),
         (Condition::CutOff, _) if is_confirmed => Some(Finding::problem(
             format!("Store {id} is running but cannot reach the leader of the placement service."),
-            attach("Check the network between the stores' peer ports, and the log of that store.", sharded::STORE_DOWN),
+            attach("Check the network between the stores' peer ports, and that store's log.", sharded::STORE_DOWN),
         )),
         (Condition::Hidden, _) => Some(Finding::problem(
             format!("Store {id} is sending heartbeats to the placement service but is not responding at {url}."),

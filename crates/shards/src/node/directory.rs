@@ -38,7 +38,7 @@ impl Directory {
         }
         let (log, tables) = (path.join("log"), path.join(TABLES));
         for Tightened { path, .. } in make_private(&[path, &log, &tables].map(|dir| Place { dir, with_files: true }))? {
-            tracing::warn!(path = %path.display(), "this path was readable by other users; removed their permissions");
+            tracing::warn!(path = %path.display(), "this path was readable by other users; removed their access");
         }
         RealDisk.create_dir_all(path).map_err(io("create", path))?;
         let lock = take_over(&RealDisk, path).map_err(|error| match error.kind() {

@@ -136,7 +136,9 @@ impl Newcomer<'_> {
             match own.next_step(&futures_util::future::join_all(asking).await) {
                 // A cluster may have called meanwhile.
                 NextStep::Found if self.reception.claim().is_none() && options.replaces.is_none() => {
-                    return Ok(founder("all stores listed in --join are empty, and this store is the first of them"));
+                    return Ok(founder(
+                        "all stores listed in --join have empty data directories, and this store is the first of them",
+                    ));
                 }
                 NextStep::Found | NextStep::Join(_) => {}
                 NextStep::Wait(why) => reason = Some(why),

@@ -121,7 +121,7 @@ impl Peers {
                 match save(&directory, self.identity.clone()).await {
                     Ok(identity) => saved = identity,
                     // Placement's state has the same facts, so a full disk need not stop the store here.
-                    Err(error) => tracing::warn!(%error, "cannot save the addresses of the other stores"),
+                    Err(error) => tracing::warn!(%error, "cannot save the other stores' addresses"),
                 }
             }
             if self.identity.removed {

@@ -27,7 +27,7 @@ use crate::storage::{RangeRows, Storage, foreign_log};
 
 const NOTHING: &str = "no action is needed: this is normal after a crash, and the store repairs it at the next start";
 const START: &str = "start the store: it either repairs this data from a second copy or no longer needs it. Monitor \
-    the disk, because it has corrupted data";
+    the disk, because it has already corrupted some data";
 const FETCH: &str = "start the store while the other stores are running, so that it can fetch the missing data from \
     them. If it holds the only replica, restore a backup (kontiki ranges backups restore). Monitor the disk";
 const REPLACE: &str = "do not start this store. Start a replacement with an empty data directory, --join and \

@@ -42,7 +42,7 @@ pub async fn propose(core: Arc<Core>) {
         if let Some(context) = core.own_context(next)
             && let Err(error) = core.propose(&context, &Command::Expire { keys: Vec::new(), now: 0 }, None).await
         {
-            tracing::debug!(range = last.0, %error, "cannot run the consistency check of the replicas");
+            tracing::debug!(range = last.0, %error, "cannot run the replica consistency check");
         }
     }
 }

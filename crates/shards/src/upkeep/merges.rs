@@ -55,7 +55,7 @@ async fn step(core: &Core, source: Arc<Replica>, target: Option<Arc<Replica>>) {
         None => bring_together(core, &source).await,
     };
     if let Err(error) = done {
-        tracing::debug!(range = source.id.0, %error, "a merge step failed");
+        tracing::debug!(range = source.id.0, %error, "a range merge step failed");
     }
 }
 

@@ -26,7 +26,7 @@ pub async fn run(core: Arc<Core>) {
         let reports: Vec<RangeInfo> = replicas.iter().filter_map(|replica| news(&core, replica)).collect();
         for reports in reports.chunks(REPORTS_MAX) {
             if let Err(error) = core.update(Update::Report(reports.to_vec()), core.deadline()).await {
-                tracing::debug!(%error, "cannot send a range report to the placement service");
+                tracing::debug!(%error, "cannot send a range report to the placement service; will retry");
                 break;
             }
         }

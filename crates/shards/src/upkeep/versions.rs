@@ -44,7 +44,7 @@ pub async fn run(core: Arc<Core>) {
             let id = context.replica.id;
             let mut last = before.remove(&id).filter(|last| last.version == context.version);
             if let Err(error) = look(&core, &context, &mut last, &mut budget).await {
-                tracing::debug!(range = id.0, %error, "garbage collection failed for the range");
+                tracing::debug!(range = id.0, %error, "garbage collection failed for the range; will retry");
             }
             known.extend(last.map(|last| (id, last)));
         }

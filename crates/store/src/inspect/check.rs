@@ -108,10 +108,10 @@ pub enum CheckStep {
 // Advice for each kind of finding.
 const NOTHING: &str =
     "no action is needed: this is normal after a crash, and the member repairs it at the next startup";
-const START: &str = "start the member, which repairs the corruption from the redundant copy. Monitor the disk, \
-    because it has corrupted data";
-const WATCH: &str =
-    "no action is needed: the corrupt data is no longer in use. Monitor the disk, because it has corrupted data";
+const START: &str = "start the member, which repairs the corruption from the redundant copy. Monitor the disk, because \
+    it has already corrupted some data";
+const WATCH: &str = "no action is needed: the corrupt data is no longer in use. Monitor the disk, because it has \
+    already corrupted some data";
 const FETCH: &str = "start the member while a majority of the other members is running: it fetches the missing data \
     from them before it rejoins the cluster. If it is the only member, restore a backup (kontiki backup restore, \
     kontiki snapshot restore)";

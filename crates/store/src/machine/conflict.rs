@@ -36,7 +36,7 @@ impl StoreMachine {
         };
         let has_forked = conflict.isolated && conflict.members.values().any(|why| matches!(why, Divergence::Fork(_)));
         let undo = if has_forked {
-            ". If the other members have since been given their most recent data directories back, delete the file \
+            ". If the other members are running on their most recent data directories again, delete the file \
              member/forks on this member and restart it"
         } else {
             ""

@@ -67,8 +67,8 @@ pub(crate) fn identify(
             dir = %options.data_dir.display(),
             former_cluster = format_args!("{:x}", found.cluster_id),
             former_name = found.name,
-            "a previous start with different flags never joined a cluster; assigning a new identity to the data \
-             directory"
+            "this member was previously started with different flags but never joined a cluster; assigning a new \
+             identity to the data directory"
         );
     }
     let identity = first(disk, options, joined, entropy)?;

@@ -49,7 +49,7 @@ impl Identity {
     pub fn take_name(&mut self, options: &Options, directory: &MemberList) -> Result<(), StartError> {
         self.refuse_others_data(options, directory)?;
         let (former_name, name) = (&self.name, &options.name);
-        tracing::info!(former_name, name, "this member was renamed, and will publish its new name to the cluster");
+        tracing::info!(former_name, name, "this member was renamed; publishing its new name to the cluster");
         self.name.clone_from(&options.name);
         Ok(())
     }

@@ -45,7 +45,7 @@ pub(crate) async fn only(incoming: &mut MessageReader) -> Result<Message, Status
 fn explain(error: ReadError) -> Status {
     let too_large = |bytes: &str, limit| {
         Status::out_of_range(format!(
-            "the message has {bytes} bytes, and the limit is {limit}: split it into smaller requests"
+            "the message is {bytes} bytes, which exceeds the limit of {limit}: split it into smaller requests"
         ))
     };
     match error {

@@ -106,7 +106,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
 async fn handshake(stream: Box<dyn Stream>, hint: &str) -> Result<SendRequest<Bytes>, String> {
     let hint =
-        format!("{hint}. A store that has too many connections behaves the same way, and reports that in its log");
+        format!("{hint}. A store that has too many connections can also cause this error, so check the store's log");
     let failed = |error: h2::Error| format!("the server did not respond with HTTP/2 ({error}); {hint}");
     let mut builder = Builder::new();
     builder.initial_window_size(STREAM_WINDOW).initial_connection_window_size(CONNECTION_WINDOW);

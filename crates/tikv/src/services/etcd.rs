@@ -97,6 +97,7 @@ fn header(server: &Session<'_>, revision: u64) -> Option<ResponseHeader> {
 
 fn unsupported(what: &str) -> Status {
     Status::unimplemented(format!(
-        "the sharded store implements etcd's API only for a few client settings, and does not support {what}"
+        "the sharded store implements only enough of etcd's API to hold a few client settings, and does not support \
+         {what}"
     ))
 }

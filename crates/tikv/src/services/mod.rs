@@ -211,7 +211,7 @@ fn health(server: &Server, request: &HealthCheckRequest) -> Result<HealthCheckRe
 /// The error for a method that is not served.
 pub(crate) fn unsupported(what: &str) -> Status {
     let help = if what.starts_with("/etcdserverpb.") || what.starts_with("/v3") {
-        "it implements only Range, Put and DeleteRange from etcd's API, for the settings of TiKV clients"
+        "it implements only Range, Put and DeleteRange from etcd's API, which TiKV clients use for their settings"
     } else if what.contains("SafePoint") || what.contains("GC") {
         "use UpdateGCSafePoint or AdvanceGCSafePoint to advance the safe point, and SetGCBarrier to hold it back"
     } else {

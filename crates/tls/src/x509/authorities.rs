@@ -305,7 +305,7 @@ fn allows(chain: &[Certificate<'_>], purpose: Purpose) -> Result<(), Refusal> {
             let name = certificate.name();
             let text = format!(
                 "the certificate {name} cannot be used by {whom}: its extended key usage lacks {word}; reissue it with \
-                 {word}, or without this extension"
+                 {word}, or without the extended key usage extension"
             );
             return Err(Refusal::new(CertificateError::InvalidPurpose, text));
         }

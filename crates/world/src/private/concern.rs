@@ -54,9 +54,9 @@ impl fmt::Display for Concern {
         match matter {
             Matter::GroupWrites { group } => write!(
                 f,
-                "group {group} can write to {what} (mode {mode:04o}), as is usual for Kubernetes volumes with fsGroup: \
-                 every user in the group can modify this node's data. If that is not intended, remove the permission: \
-                 chmod -R g-w {path}"
+                "group {group} can write to {what} (mode {mode:04o}), which is normal for Kubernetes volumes with \
+                 fsGroup: every user in the group can modify this node's data. If that is not intended, remove the \
+                 permission: chmod -R g-w {path}"
             ),
             Matter::WasWritable => write!(
                 f,

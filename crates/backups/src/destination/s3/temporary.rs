@@ -200,7 +200,7 @@ fn container_token() -> Result<Option<HeaderValue>, CredentialsError> {
         (None, Some(token)) => (token, VALUE),
         (None, None) => return Ok(None),
     };
-    let problem = "provides a token that contains a line break or another control character";
+    let problem = "provides a token containing a line break or another control character";
     HeaderValue::from_str(&token).map(Some).map_err(|_| CredentialsError::InvalidVariable { variable, problem })
 }
 

@@ -83,8 +83,8 @@ fn written(case: &Case<'_>, found: &mut Found) {
     for (range, rate, share) in rates.hot(HOT_WRITES) {
         let what =
             format!("{} is written {rate:.0} times per second, which is {share:.0}% of all writes", case.range(&range));
-        let advice = "identify the client from the values that it writes. Make it write less often, and back off \
-                      before retrying a failed transaction. Every write adds a revision to the history";
+        let advice = "identify the client from the values that it writes. Change that client to write less often and \
+                      to back off before retrying a failed transaction. Every write adds a revision to the history";
         let watch = case.ctl_with_key("watch", &range.key).filter(|_| range.range_end.is_empty());
         found.add(
             Finding::new("hot-key", what, advice).run(watch.map(|watch| format!("{watch} | head -n 15 | cat -v"))),
@@ -142,7 +142,7 @@ fn storm(case: &Case<'_>, visit: &Visit, found: &mut Found) {
         found.add(Finding::new(
             "watch-storm",
             format!("{name} is sending {events:.0} watch events per second for {changes:.0} writes per second{most}"),
-            "write the watched keys less often, make clients watch only the keys that they need, and spread the \
+            "write the watched keys less often, have clients watch only the keys that they need, and spread the \
              clients across all members",
         ));
     }

@@ -97,7 +97,7 @@ fn adopt(case: &Case<'_>, finding: &report::Finding, found: &mut Found) {
 }
 
 const REGAIN_QUORUM: &str = "start the missing members with their existing data directories, and check the network \
-                             between them. This loses no data. As a last resort, if the data of most members is \
+                             between them. No data is lost this way. As a last resort, if the data of most members is \
                              permanently lost, restore a backup or start one surviving member once with \
                              --force-new-cluster";
 const MAKE_ROOM: &str = "delete unneeded keys, compact (which discards all history) and defragment; or restart the \

@@ -57,7 +57,8 @@ pub async fn save(cluster: &Cluster, path: &Path) -> Result<Answer, Failure> {
     let mut headline = format!("Saved {}.", name(path));
     if ["now", "list", "verify", "restore"].iter().any(|word| path.as_os_str() == *word) {
         headline += &format!(
-            " Note that this wrote a file with that name. For scheduled backups, use `kontiki ranges backups {}`.",
+            " Note that the argument was treated as a file name. For scheduled backups, use `kontiki ranges backups \
+             {}`.",
             name(path)
         );
     }

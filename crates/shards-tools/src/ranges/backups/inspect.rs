@@ -43,7 +43,8 @@ pub async fn list(all: Vec<Catalog>) -> Result<Answer, Failure> {
             let start = show(start.physical());
             let _ = writeln!(
                 text,
-                "A new timeline started at {start}. Restoring to a later time may omit writes made before then."
+                "A new timeline started at {start}, beginning a separate series of backups. Restoring to a later time \
+                 may omit writes made before then."
             );
         }
         let _ = writeln!(text, "The data can be restored {}.\n", Window::describe_all(&found.windows()));

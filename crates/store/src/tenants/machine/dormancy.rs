@@ -174,7 +174,8 @@ impl TenantMachine {
         self.opening = Opening::No;
         let damage = match opened {
             Ok(opened) if opened.machine.checkpointed().position != self.note.meta.position => {
-                "the state file has changed since the tenant became dormant".to_owned()
+                "the state file changed unexpectedly while the tenant was dormant (closed because it was idle)"
+                    .to_owned()
             }
             Ok(opened) => {
                 let adopted = self.adopt(opened);

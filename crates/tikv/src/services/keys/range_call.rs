@@ -69,7 +69,7 @@ pub(crate) async fn at_range<R: RangeCall>(server: &Session<'_>, bytes: Bytes) -
 fn target(server: &Session<'_>, context: &Context) -> Result<Target, Error> {
     check_cluster(server, context)?;
     if ApiVersion::try_from(context.api_version).is_err() {
-        return Err(Error::Invalid(format!("API version {} is unknown: use V1, V1TTL or V2", context.api_version)));
+        return Err(Error::Invalid(format!("unknown API version {}: use V1, V1TTL or V2", context.api_version)));
     }
     known::<pb::IsolationLevel>(context.isolation_level, "isolation level")?;
     let range = RangeId(context.region_id);
@@ -86,7 +86,7 @@ fn target(server: &Session<'_>, context: &Context) -> Result<Target, Error> {
 
 /// The value of an enum. A number that this release does not know must not pass for the default.
 pub(super) fn known<E: TryFrom<i32>>(number: i32, what: &str) -> Result<E, Error> {
-    E::try_from(number).map_err(|_| Error::Invalid(format!("the {what} {number} is unknown to this store")))
+    E::try_from(number).map_err(|_| Error::Invalid(format!("this store does not recognize {what} {number}")))
 }
 
 /// Older clients do not name their cluster.

@@ -202,7 +202,7 @@ impl RangeCall for pb::RawChecksumRequest {
 
     fn operation(&mut self, context: &Context) -> Result<Operation, Error> {
         if ChecksumAlgorithm::try_from(self.algorithm).is_err() {
-            return Err(Error::Invalid(format!("checksum algorithm {} is unknown: use Crc64_Xor", self.algorithm)));
+            return Err(Error::Invalid(format!("unknown checksum algorithm {}: use Crc64_Xor", self.algorithm)));
         }
         let spans = self.ranges.iter().map(|range| span(&range.start_key, &range.end_key, false));
         operation(context, "", Raw::Checksum(spans.collect()))

@@ -45,7 +45,7 @@ fn guard(mutations: &mut [Mutation], request: &pb::PrewriteRequest) -> Result<()
             Ok(PessimisticAction::SkipPessimisticCheck) => Guard::None,
             Ok(PessimisticAction::DoPessimisticCheck) => Guard::Lock,
             Ok(PessimisticAction::DoConstraintCheck) => Guard::Check,
-            Err(_) => return Err(Error::Invalid(format!("the pessimistic action {action} is unknown"))),
+            Err(_) => return Err(Error::Invalid(format!("unknown pessimistic action {action}"))),
         };
     }
     for constraint in &request.for_update_ts_constraints {
