@@ -118,7 +118,7 @@ impl Addresses {
         let (disk, path, text) = (Arc::clone(&self.disk), self.path.clone(), encode(self.learned.clone()));
         let write = move || replace(&*disk, &path, |writer| writer.write_block(&text));
         if let Ok(Err(error)) = tokio::task::spawn_blocking(write).await {
-            tracing::warn!(path = %self.path.display(), %error, "cannot save the addresses of the other members");
+            tracing::warn!(path = %self.path.display(), %error, "cannot save the other members' addresses");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The full interface of a state machine: it gets batches with indexes, it can fail, and it can be durable by itself.
+//! The full state machine interface, which adds batches with log indexes, failures and durable state machines.
 
 use std::fmt;
 use std::io::Read;
@@ -8,77 +8,85 @@ use kontiki_raft::{GroupId, Index};
 
 use crate::machine::{Snapshot, StateMachine};
 
-/// Why a state machine cannot do something on this member: any error, so `?` works with all of them.
+/// A failure of the state machine on this member. Any error converts into this type, so `?` works.
 pub type Failure = Box<dyn std::error::Error + Send + Sync>;
 
-/// A state machine that needs more than [`StateMachine`] offers. Implement one of the two; every `StateMachine` is a `BatchMachine`.
+/// A state machine that needs more than [`StateMachine`] offers. Implement only one of the two traits; every
+/// `StateMachine` is also a `BatchMachine`.
 ///
-/// All methods run on threads of the node, one at a time, and may block. An asynchronous state machine calls
-/// `tokio::runtime::Handle::current().block_on(..)` in them.
+/// All methods run on the node's threads, one at a time, and may block. An asynchronous state machine can call
+/// `tokio::runtime::Handle::current().block_on(..)` inside them.
 ///
-/// # A state machine that is durable by itself
+/// # Durable state machines
 ///
-/// A database need not be saved and restored as a whole. Set [`DURABLE`](BatchMachine::DURABLE), start the node with
-/// [`Builder::open`](crate::Builder::open), and follow three rules:
+/// A database does not need to be saved and restored as a whole. Set [`DURABLE`](BatchMachine::DURABLE), start the node
+/// with [`Builder::open`](crate::Builder::open), and follow three rules:
 ///
 /// 1. Keep all files in [`Place::dir`](crate::Place::dir).
-/// 2. Store the [records](Applied::records) of each batch **in the same transaction** as its commands. They say how far the state
-///    is, and hold the sessions. A crash may lose the last transactions, but never a part of one.
-/// 3. When [`make_durable`](BatchMachine::make_durable) returns, no crash may lose anything.
+/// 2. Store the [records](Applied::records) of each batch **in the same transaction** as its commands. The records hold
+///    the applied log position and the sessions. A crash may lose the most recent transactions, but never part of one.
+/// 3. Once [`make_durable`](BatchMachine::make_durable) returns, everything applied so far must survive a crash.
 ///
-/// A start then executes only the commands that the database lacks. `examples/sqlite.rs` is a complete service.
+/// At startup, the node then replays only the commands that the database lacks. `examples/sqlite.rs` is a complete
+/// service.
 pub trait BatchMachine: Send + Sized + 'static {
-    /// True if the state machine keeps its state on disk by itself. Otherwise the node saves its snapshots, and the state machine
-    /// **must be empty at each start**, because it gets the last snapshot and all commands after it.
+    /// True if the state machine persists its own state. Otherwise the node saves its snapshots, and the state machine
+    /// **must be empty at every startup**, because it receives the last snapshot and all later commands.
     const DURABLE: bool = false;
 
-    /// Executes committed commands, in order, and ends with [`Batch::finish`] or [`Batch::apply_each`].
+    /// Executes committed commands in order. The implementation must end with [`Batch::finish`] or
+    /// [`Batch::apply_each`].
     ///
-    /// State and results may depend only on the commands and their indexes. Members divide the commands into different batches, so
-    /// that must not matter. A durable state machine also gets batches without commands, for their records.
+    /// The state and the results may depend only on the commands and their indexes. Batch boundaries differ between
+    /// members, so they must not affect the outcome. A durable state machine also receives batches that contain only
+    /// records and no commands.
     ///
     /// # Errors
-    /// If **this member** cannot execute a command: its disk is full, or its program is too old. This replica then stops, and tries
-    /// again after a restart; other members and other groups go on. A command that every member refuses is no error: return the
-    /// refusal as its result.
+    /// If **this member** cannot execute a command, for example because its disk is full or its application version is
+    /// too old. This replica then stops, and retries after a restart; other members and other groups keep running. A
+    /// command that every member rejects is not an error: return the rejection as its result.
     fn apply_batch(&mut self, batch: Batch<'_>) -> Result<Applied, Failure>;
 
-    /// Returns the complete present state. Commands wait until this returns, so write a large state in [`Snapshot::write_later`].
+    /// Returns the complete current state. Commands are blocked until this returns, so write a large state in
+    /// [`Snapshot::write_later`].
     ///
-    /// A durable state machine is asked only for another member or for an export, and what it writes is sent as it comes. Its
-    /// snapshot need not contain the records, but may.
+    /// For a durable state machine, this is called only to send a snapshot to another member or to write an export, and
+    /// the output is streamed as it is written. The snapshot may omit the records.
     ///
     /// # Errors
-    /// If there is no snapshot now. A durable state machine is asked again later; any other one stops.
+    /// If a snapshot cannot be taken right now. For a durable state machine, the call is retried later; any other state
+    /// machine stops.
     fn save_snapshot(&self) -> Result<Snapshot, Failure>;
 
-    /// Reads a state that [`BatchMachine::save_snapshot`] has returned, here or on another member. `self` is new and empty.
-    /// This needs no sync of its own, if [`make_durable`](BatchMachine::make_durable) covers what it writes.
+    /// Loads a state that [`BatchMachine::save_snapshot`] returned on this or another member. `self` is new and empty.
+    /// This method does not need to sync, as long as [`make_durable`](BatchMachine::make_durable) covers what it
+    /// writes.
     ///
     /// # Errors
-    /// If this is not a state that `self` can read, or if it cannot be stored.
+    /// If the snapshot cannot be read or stored.
     fn load_snapshot(&mut self, snapshot: &mut dyn Read) -> Result<(), Failure>;
 
-    /// Returns the last [`Record`] that was stored under each key, in any order; none if the state machine is new.
+    /// Returns the last [`Record`] stored under each key, in any order. A new state machine returns no records.
     ///
     /// # Errors
-    /// If they cannot be read.
+    /// If the records cannot be read.
     fn stored_records(&mut self) -> Result<Vec<Record>, Failure> {
         Err("a durable state machine must implement BatchMachine::stored_records".into())
     }
 
-    /// Makes all batches so far durable, so that they survive a power failure. The log can then be cut behind the last of them.
+    /// Makes all applied batches durable, so that they survive a power failure. The log can then be compacted up to the
+    /// last of them.
     ///
     /// # Errors
-    /// If that fails. The replica stops, and the log keeps the commands.
+    /// If the batches cannot be made durable. The replica stops, and the commands remain in the log.
     fn make_durable(&mut self) -> Result<(), Failure> {
         Err("a durable state machine must implement BatchMachine::make_durable".into())
     }
 
-    /// As [`StateMachine::split`]. A durable state machine cannot be split.
+    /// Same as [`StateMachine::split`]. A durable state machine cannot be split.
     ///
     /// # Errors
-    /// The reason why the state cannot be split like this. It must then stay as it is.
+    /// The reason why the state cannot be split as requested. The state must then remain unchanged.
     fn split_state(&mut self, new: GroupId, argument: &[u8]) -> Result<Self, String> {
         let _ = (new, argument);
         Err("this state machine cannot be split: implement BatchMachine::split_state".to_owned())
@@ -107,13 +115,13 @@ impl<M: StateMachine> BatchMachine for M {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Command<'a> {
-    /// Its place in the log, the same on all members. Indexes grow, with gaps.
+    /// The command's log index, which is the same on all members. Indexes increase, but may have gaps.
     pub index: Index,
-    /// What was proposed.
+    /// The proposed bytes.
     pub bytes: &'a [u8],
 }
 
-/// What a command has done. Anything that converts into [`Bytes`] converts into this.
+/// The outcome of a command. Anything that converts into [`Bytes`] also converts into this type.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Outcome {
     pub(crate) result: Bytes,
@@ -121,8 +129,8 @@ pub struct Outcome {
 }
 
 impl Outcome {
-    /// Adds a hash of the state after the command, or of what the command has changed. Members compare these, and report the first
-    /// index at which they [differ](crate::Divergence).
+    /// Adds a hash of the state after the command, or of the command's changes. Members compare these hashes, and
+    /// report the first index at which they [differ](crate::Divergence).
     #[must_use]
     pub fn with_digest(self, digest: u64) -> Outcome {
         Outcome { digest: Some(digest), ..self }
@@ -135,16 +143,17 @@ impl<B: Into<Bytes>> From<B> for Outcome {
     }
 }
 
-/// A few bytes that a durable state machine stores for the node. A record replaces the one with the same key.
+/// A few bytes of metadata that a durable state machine stores for the node. A record replaces any earlier record with
+/// the same key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// A small number.
+    /// The record's key, a small number.
     pub key: u32,
-    /// May be empty.
+    /// The record's value, which may be empty.
     pub value: Vec<u8>,
 }
 
-/// Commands that were committed one after the other. Those that a session has repeated are left out.
+/// A sequence of committed commands. Duplicates from session retries are omitted.
 pub struct Batch<'a> {
     pub(crate) commands: &'a [Command<'a>],
     /// Takes note of the outcomes, and returns the records.
@@ -158,20 +167,20 @@ impl<'a> Batch<'a> {
         self.commands
     }
 
-    /// Ends the batch with the outcome of each command.
+    /// Completes the batch with the outcome of each command.
     ///
     /// # Panics
-    /// If there are more or fewer outcomes than commands.
+    /// If the number of outcomes differs from the number of commands.
     pub fn finish(self, outcomes: impl IntoIterator<Item = impl Into<Outcome>>) -> Applied {
         let outcomes: Vec<Outcome> = outcomes.into_iter().map(Into::into).collect();
         assert_eq!(outcomes.len(), self.commands.len(), "Batch::finish needs one outcome for each command");
         Applied { records: (self.finish)(outcomes) }
     }
 
-    /// Calls `apply` for each command, and ends the batch.
+    /// Calls `apply` for each command, and completes the batch.
     ///
     /// # Errors
-    /// The first error of `apply`.
+    /// The first error that `apply` returns.
     pub fn apply_each<O: Into<Outcome>>(
         self,
         mut apply: impl FnMut(Command<'a>) -> Result<O, Failure>,
@@ -190,7 +199,7 @@ impl fmt::Debug for Batch<'_> {
     }
 }
 
-/// A batch that has ended. Callers get their results when [`BatchMachine::apply_batch`] returns this.
+/// A completed batch. Callers receive their results when [`BatchMachine::apply_batch`] returns this value.
 #[derive(Debug)]
 #[must_use = "return it from `apply_batch`"]
 pub struct Applied {
@@ -198,7 +207,8 @@ pub struct Applied {
 }
 
 impl Applied {
-    /// What a durable state machine must store in the same transaction as the commands. For any other one there is nothing.
+    /// The records that a durable state machine must store in the same transaction as the commands. Empty for other
+    /// state machines.
     #[must_use]
     pub fn records(&self) -> &[Record] {
         &self.records

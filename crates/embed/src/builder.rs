@@ -1,4 +1,4 @@
-//! Describes a node before it starts, and checks the description.
+//! Configures a node before it starts, and validates the configuration.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::marker::PhantomData;
@@ -27,10 +27,10 @@ const SEGMENT_BYTES_PER_GROUP: u64 = 640;
 /// Limit for the length of a segment.
 const SEGMENT_BYTES_MAX: u64 = 512 << 20;
 
-/// Describes a node, and [starts](Builder::start) it. Made by [`Node::builder`](crate::Node::builder).
+/// Configures a node and [starts](Builder::start) it. Created by [`Node::builder`](crate::Node::builder).
 ///
-/// Choose where the data is with [`data_dir`](Builder::data_dir) or [`in_memory`](Builder::in_memory). Everything else
-/// has defaults: a node without peers is a cluster of its own, with the group 1.
+/// Choose the storage with [`data_dir`](Builder::data_dir) or [`in_memory`](Builder::in_memory). Everything else has a
+/// default: a node without peers forms a single-node cluster with group 1.
 #[derive(Debug)]
 #[must_use = "a node begins with `start`"]
 pub struct Builder<M> {
@@ -87,56 +87,60 @@ impl<M: BatchMachine> Builder<M> {
         }
     }
 
-    /// Keeps the data in this directory, which is created if necessary. Only one node at a time can use it.
+    /// Stores the data in this directory, which is created if necessary. Only one node can use the directory at a time.
     pub fn data_dir(mut self, path: impl AsRef<Path>) -> Self {
         self.storage = Some(Storage::Directory(path.as_ref().to_owned()));
         self
     }
 
-    /// Keeps the data in memory, for tests and experiments. It is lost when the node ends. A member of a cluster cannot
-    /// return after that; remove it, and add a new one.
+    /// Keeps the data in memory, for tests and experiments. The data is lost when the node stops, so the member cannot
+    /// rejoin its cluster afterwards: remove it, and add a new member.
     pub fn in_memory(mut self) -> Self {
         self.storage = Some(Storage::Memory);
         self
     }
 
-    /// Accepts connections of other members at this address, `host:port`. With port 0 the system chooses one, which
-    /// [`Node::address`](crate::Node::address) returns.
+    /// Accepts connections from other members on this address (`host:port`). With port 0, the operating system chooses
+    /// a port, which [`Node::address`](crate::Node::address) returns.
     pub fn listen(mut self, address: impl Into<String>) -> Self {
         self.listen = Some(address.into());
         self
     }
 
-    /// The address at which others reach this node, if it is not the one given to [`listen`](Builder::listen). The
-    /// others learn it from here if they were not given it, as for a node that [joins](Builder::join) or has moved.
+    /// Sets the address at which other members reach this node, if it differs from the [`listen`](Builder::listen)
+    /// address. Members that were not configured with this address learn it from the node, for example when the node
+    /// [joins](Builder::join) or has moved.
     pub fn advertise(mut self, address: impl Into<String>) -> Self {
         self.advertise = Some(address.into());
         self
     }
 
-    /// Another member and its address, `host:port`. At their first start, all members must name the same ones. A node
-    /// that joins needs only one. Nodes learn and remember the other addresses, and new ones of members that move.
+    /// Adds another member and its address (`host:port`). On their first start, all members must list the same initial
+    /// members. A joining node needs only one peer. Nodes learn and remember the remaining addresses, including the new
+    /// addresses of members that move.
     pub fn peer(mut self, member: NodeId, address: impl Into<String>) -> Self {
         self.peers.insert(member, address.into());
         self
     }
 
-    /// Connects the node with others in this process. This replaces [`listen`](Builder::listen) and
+    /// Connects the node to other nodes in this process. Use this instead of [`listen`](Builder::listen) and
     /// [`peer`](Builder::peer).
     pub fn network(mut self, network: &Network) -> Self {
         self.network = Some(network.clone());
         self
     }
 
-    /// Connects the node with the others through a transport of your own. This replaces [`listen`](Builder::listen) and
-    /// [`peer`](Builder::peer). At their first start, all members must name the same `members`.
+    /// Connects the node to the other members through a custom transport. Use this instead of
+    /// [`listen`](Builder::listen) and [`peer`](Builder::peer). On their first start, all members must pass the same
+    /// `members`.
     pub fn transport(mut self, transport: impl Transport, members: impl IntoIterator<Item = NodeId>) -> Self {
         self.transport = Some(OwnTransport { transport: Arc::new(transport), members: members.into_iter().collect() });
         self
     }
 
-    /// The groups that all members found together at their start; only group 1 by default. More can be named at a later
-    /// start. A node also has all groups that it had before, until they are [removed](crate::Node::remove_group).
+    /// Sets the groups that all members bootstrap together at startup. The default is group 1 only. You can list more
+    /// groups on a later start. A node also keeps all of its existing groups until they are
+    /// [removed](crate::Node::remove_group).
     ///
     /// ```
     /// # use kontiki_embed::{Node, NodeId, GroupId, StateMachine};
@@ -149,47 +153,48 @@ impl<M: BatchMachine> Builder<M> {
         self
     }
 
-    /// About how many groups the node will have, if most of them are created later. This is no limit: it chooses timers and
-    /// sizes of files that suit so many groups.
+    /// Sets the approximate number of groups that the node will have, if most of them are created later. This is not a
+    /// limit: it only tunes timers and file sizes.
     pub fn expected_groups(mut self, number: usize) -> Self {
         self.expected_groups = number;
         self
     }
 
-    /// This node joins a cluster that exists. It waits until [`Group::add_learner`](crate::Group::add_learner) adds it
-    /// to its groups.
+    /// Joins an existing cluster. The node waits until [`Group::add_learner`](crate::Group::add_learner) adds it to its
+    /// groups.
     pub fn join(mut self) -> Self {
         self.joins = true;
         self
     }
 
-    /// This node goes on alone in all its groups, with the data that it has. This is the last resort if a majority is
-    /// lost for good, or has [another history](crate::Conflict). Commands that only the others had are lost:
-    /// [`inspect`](Builder::inspect) says beforehand which these can be.
+    /// Makes this node the only member of all its groups, keeping its current data. This is the last resort if a
+    /// majority of the members is permanently lost or has diverged ([split brain](crate::Conflict)). Commands that only
+    /// the other members had are lost: call [`inspect`](Builder::inspect) first to see which commands may be affected.
     ///
-    /// Stop all other members first, and never start them with their old directories again. This works once: later starts
-    /// ignore it, until the node has started without it.
+    /// Stop all other members first, and never restart them with their old data directories. The call takes effect only
+    /// once: it is ignored on later starts, until the node has been started without it.
     pub fn force_new_cluster(mut self) -> Self {
         self.forced = true;
         self
     }
 
-    /// Begins a group with the state in a file that [`Group::export`](crate::Group::export) has written. This founds a new cluster:
-    /// the node needs an empty directory, and is the only member at first. Others then [join](Builder::join) it. Leave this call out
-    /// at later starts.
+    /// Initializes a group from a file written by [`Group::export`](crate::Group::export). This bootstraps a new
+    /// cluster: the node needs an empty data directory, and is initially the only member. Other nodes then
+    /// [join](Builder::join) it. Omit this call on later starts.
     pub fn import(mut self, group: GroupId, export: impl Into<PathBuf>) -> Self {
         self.imports.insert(group, export.into());
         self
     }
 
-    /// A number for the cluster; 1 by default. Members of clusters with different numbers refuse to connect. Clusters with
-    /// the same number do not mix their data either, but report a [`Conflict`](crate::Conflict) if they meet.
+    /// Sets the cluster ID; the default is 1. Members of clusters with different IDs refuse to connect to each other.
+    /// Separate clusters with the same ID do not mix their data either, but report a [`Conflict`](crate::Conflict) if
+    /// they connect.
     pub fn cluster(mut self, number: u64) -> Self {
         self.cluster = number;
         self
     }
 
-    /// Changes the times.
+    /// Sets the timeouts and intervals.
     pub fn settings(mut self, settings: Settings) -> Self {
         self.settings = settings;
         self

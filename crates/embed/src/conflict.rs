@@ -1,18 +1,19 @@
-//! Members of a group that belong to another history.
+//! Split brain: members of a group that belong to a different cluster lineage.
 
 use std::fmt;
 
 use kontiki_engine::{Divergence, HistoryConflict};
 use kontiki_raft::NodeId;
 
-/// Members of a group belong to another history than this one: for example, two of three have lost their directories and
-/// have founded the group again. Nothing passes between the two sides, and both keep their data. The text says how to go on.
+/// A split brain: some members of a group have diverged from this member. For example, two of three members lost their
+/// data directories and bootstrapped the group again. The two sides exchange no data, and each keeps what it has. The
+/// message explains how to recover.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Conflict {
-    /// These members, in ascending order.
+    /// The diverged members, in ascending order.
     pub members: Vec<NodeId>,
-    /// True if this member refuses all calls of the group, with [`Error::OtherHistory`](crate::Error::OtherHistory).
+    /// True if this member rejects all calls to the group with [`Error::OtherHistory`](crate::Error::OtherHistory).
     pub isolated: bool,
     why: Option<Divergence>,
 }

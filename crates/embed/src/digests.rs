@@ -13,14 +13,15 @@ const KEPT_MAX: usize = 65_536;
 /// Time between two comparisons.
 const ASK_AGAIN: Duration = Duration::from_millis(100);
 
-/// Two members have had different digests after the same command, so the state machine is not deterministic. Both go on, because
-/// nobody knows which is right. Correct the state machine, and replace the member that is wrong.
+/// Two members had different digests after the same command, so the state machine is not deterministic. Both keep
+/// running, because the library cannot tell which is correct. Fix the state machine, and replace the member whose state
+/// is wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Divergence {
-    /// The first command after which they differ.
+    /// The index of the first command after which the digests differ.
     pub index: Index,
-    /// The member that differs from this one.
+    /// The member whose digest differs from this member's.
     pub member: NodeId,
 }
 

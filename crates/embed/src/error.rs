@@ -1,4 +1,4 @@
-//! Why a call has failed, and why a node does not start.
+//! The errors of group calls and of node startup.
 
 use std::io;
 use std::path::PathBuf;
@@ -9,10 +9,10 @@ use kontiki_world::remedy;
 use crate::conflict::Conflict;
 use crate::machine::RestoreError;
 
-/// Why a call of a [`Group`](crate::Group) has failed.
+/// The error returned by calls to a [`Group`](crate::Group).
 ///
-/// Only after [`Error::Unknown`] may the call still take effect. After all others, nothing has changed and nothing
-/// will because of this call. A [session](crate::Group::open_session) spares you the doubt.
+/// The call may still take effect only after [`Error::Unknown`]. After any other error, the call has had no effect and
+/// never will. A [session](crate::Group::open_session) removes this uncertainty.
 ///
 /// ```
 /// # use kontiki_embed::{Bytes, Error, Group, StateMachine};
@@ -27,33 +27,34 @@ use crate::machine::RestoreError;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// Only the leader can do this. Contains the leader, if it is known.
+    /// Only the leader can perform this operation. Contains the leader, if known.
     #[error("this member is not the leader of the group: {}", ask(*leader))]
     NotLeader {
-        /// The member to ask.
+        /// The member to send the request to.
         leader: Option<NodeId>,
     },
-    /// The request was refused. Trying again does not help until the reason has gone.
+    /// The request was rejected. Retrying does not help until the cause is resolved.
     #[error("request rejected: {reason}")]
     Rejected {
         /// The reason.
         reason: String,
     },
-    /// No majority confirmed the request in time, or this member could not catch up with the leader in time. The request changes
-    /// nothing, so it can be repeated.
+    /// No quorum confirmed the request in time, or this member could not catch up with the leader in time. The request
+    /// had no effect, so it is safe to retry.
     #[error("timed out because a quorum of the group is unreachable or this member is too far behind: try again later")]
     Unavailable,
-    /// There was no answer in time, or the node has stopped meanwhile. The request may have taken effect, or may still
-    /// do so.
+    /// There was no response in time, or the node stopped in the meantime. The request may have taken effect, or may
+    /// still do so.
     #[error("timed out waiting for a response: the request may still take effect")]
     Unknown,
-    /// Too many requests are waiting, or the state machine here is further behind than a call waits.
+    /// Too many requests are pending, or the local state machine is too far behind to catch up within the request
+    /// timeout.
     #[error("too many pending requests: try again later, and send fewer concurrent requests")]
     Overloaded,
     /// The node has stopped. [`Node::stopped`](crate::Node::stopped) returns the reason.
     #[error("this node has stopped")]
     Stopped,
-    /// The other members of the group belong to another history, so this one serves nothing.
+    /// Split brain: the other members of the group have diverged from this member, so it has stopped serving requests.
     #[error("{0}")]
     #[doc(alias("split brain", "lineage"))]
     OtherHistory(Box<Conflict>),
@@ -63,27 +64,27 @@ pub enum Error {
         /// The group.
         group: GroupId,
     },
-    /// The state machine of this replica cannot go on. Other members can still be asked.
+    /// This replica's state machine has failed. Other members can still serve requests.
     #[error("{reason}")]
     Failed {
-        /// What has failed, and what to do.
+        /// What failed, and what to do about it.
         reason: String,
     },
-    /// The session was closed, or was not used for so long that others have taken its place. The command is not executed now; if it
-    /// was sent before, it may have been executed then.
+    /// The session was closed, or was idle for so long that newer sessions evicted it. This call did not execute the
+    /// command, but an earlier attempt may have.
     #[error(
         "the session has expired, was closed or never existed: open a new session, and check whether the last command \
          took effect"
     )]
     SessionExpired,
-    /// The command is not executed now, because its session has had this number before, or a higher one. But the first result is no
-    /// longer kept.
+    /// This call did not execute the command, because the session has already used this serial number or a higher one.
+    /// The original result is no longer available.
     #[error(
         "the session has already used this serial number or a higher one, and the result is no longer available: read \
          the state instead"
     )]
     ResultLost,
-    /// The node has this group already, or is creating it.
+    /// The node already has this group, or is creating it.
     #[error("group {group} already exists on this node: use Node::group, or choose a different group ID")]
     GroupExists {
         /// The group.
@@ -98,38 +99,38 @@ fn ask(leader: Option<NodeId>) -> String {
     )
 }
 
-/// Why a node does not start. The text says what is wrong, where, and what to do.
+/// The error returned when a node cannot start. The message says what is wrong, where, and what to do.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
-    /// The settings contradict each other, or what is on disk.
+    /// The settings conflict with each other or with the data on disk.
     #[error("{0}")]
     Settings(String),
-    /// Another process uses the data directory.
+    /// Another process is using the data directory.
     #[error("data directory {dir} is in use: stop the other process, or choose another directory for this node")]
     Locked {
         /// The directory.
         dir: PathBuf,
     },
-    /// The address cannot be used.
+    /// The node cannot listen on the address.
     #[error("cannot listen on {address}: {source}; choose a local address that is not in use")]
     Listen {
         /// The address.
         address: String,
-        /// The system's error.
+        /// The operating system error.
         source: io::Error,
     },
-    /// The operating system refused something.
+    /// An I/O operation failed.
     #[error("cannot {action} {place}: {source}; {}", remedy(source))]
     Io {
-        /// What was tried.
+        /// The operation that was attempted.
         action: &'static str,
         /// The path or address.
         place: String,
-        /// The system's error.
+        /// The operating system error.
         source: io::Error,
     },
-    /// The checkpoint is intact, but [`StateMachine::restore`](crate::StateMachine::restore) does not accept it.
+    /// The checkpoint is intact, but [`StateMachine::restore`](crate::StateMachine::restore) rejected it.
     #[error(
         "the state machine cannot read its checkpoint {path}, although the file is intact: {source}; run the version \
          of the application that wrote the checkpoint, or add support for its format to this version"
@@ -137,15 +138,15 @@ pub enum StartError {
     Unreadable {
         /// The file.
         path: PathBuf,
-        /// The error of the state machine.
+        /// The state machine's error.
         source: RestoreError,
     },
-    /// The state machine of a group cannot be opened.
+    /// A group's state machine cannot be opened.
     #[error("cannot open the state machine of group {}: {source}", group.0)]
     Machine {
         /// The group.
         group: GroupId,
-        /// The error of the state machine, or what is wrong with its data.
+        /// The state machine's error, or the problem with its data.
         source: RestoreError,
     },
     /// The log or another file cannot be used.

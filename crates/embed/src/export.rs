@@ -20,12 +20,14 @@ use crate::states::head::{Content, Head};
 use crate::states::save::write_whole;
 
 impl<M: BatchMachine> Group<M> {
-    /// Writes the state to a file on this machine, as a backup or for [`Builder::import`](crate::Builder::import). It has everything
-    /// that was acknowledged before the call; returns its last entry. Commands go on meanwhile, and writing has no time limit. The
-    /// file gets its name only when it is complete and durable, and then replaces an export with the same name, but no other file.
+    /// Writes the state to a local file, as a backup or for [`Builder::import`](crate::Builder::import), and returns
+    /// the index of the last entry that it includes. The file contains everything that was acknowledged before the
+    /// call. The group keeps executing commands in the meantime, and writing has no timeout. The file appears at `path`
+    /// only once it is complete and durable. It replaces an existing export with the same name, but never any other
+    /// file.
     ///
     /// # Errors
-    /// As [`Group::read`], and [`Error::Rejected`] if the file cannot be written.
+    /// Same as [`Group::read`], plus [`Error::Rejected`] if the file cannot be written.
     pub async fn export(&self, path: impl AsRef<Path>) -> Result<Index, Error> {
         self.until_created().await;
         let (path, replica, id) = (path.as_ref().to_owned(), Arc::clone(self.replica()?), self.id());

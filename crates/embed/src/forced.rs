@@ -32,7 +32,10 @@ pub fn groups_to_force(
     // A replica that has received nothing would found its group anew.
     let ends = logs.iter().map(|(group, log)| (*group, log.last.0)).filter(|(_, last)| *last > 0);
     let unreadable = |problem| {
-        StartError::Storage(format!("{} {problem}: start once without Builder::force_new_cluster", path.display()))
+        StartError::Storage(format!(
+            "{} {problem}: start the node once without Builder::force_new_cluster",
+            path.display()
+        ))
     };
     let Some(earlier) = read(disk, &path).map_err(unreadable)? else {
         if ends.clone().next().is_none() {
@@ -56,8 +59,8 @@ pub fn groups_to_force(
         return Ok(ends.map(|(group, _)| group).collect());
     };
     tracing::warn!(
-        "ignoring Builder::force_new_cluster because an earlier start already applied it: remove the call. To force a \
-         new cluster again, first start once without the call"
+        "ignoring Builder::force_new_cluster because it was already applied at an earlier startup: remove the call. To \
+         force a new cluster again, first start the node once without the call"
     );
     // Where the log has not grown, the node has ended before the change was on disk.
     Ok(ends.filter(|end| earlier.contains(end)).map(|(group, _)| group).collect())

@@ -18,13 +18,14 @@ use crate::replica::{Members, Replica, Status};
 use crate::task_queue::Task;
 use crate::waiting::lock;
 
-/// A handle of one replicated state machine. It is cheap to clone, and can be used by any number of tasks.
+/// A handle to one replicated state machine. It is cheap to clone, and can be used by any number of tasks.
 ///
-/// # Calls and their end
+/// # Timeouts and cancellation
 ///
-/// Every call ends within [`Settings::request_timeout`](crate::Settings::request_timeout), unless it says otherwise. It can be cancelled by
-/// dropping its future, which leaves nothing behind in memory; but a command that is already on its way may still take
-/// effect. If this node is still creating the group, a call first waits for that, for at most the same time.
+/// Every call returns within [`Settings::request_timeout`](crate::Settings::request_timeout), unless documented
+/// otherwise. You can cancel a call by dropping its future, which leaks no memory, but a command that is already in
+/// flight may still take effect. If this node is still creating the group, a call first waits for that to finish, for
+/// up to the same timeout.
 pub struct Group<M: BatchMachine> {
     pub(crate) context: Arc<NodeContext<M>>,
     id: GroupId,
@@ -51,7 +52,7 @@ impl<M: BatchMachine> Group<M> {
         Group { context, id, asks_leader: false, replica: OnceLock::new() }
     }
 
-    /// The number of the group.
+    /// The group's ID.
     #[must_use]
     pub fn id(&self) -> GroupId {
         self.id
@@ -59,32 +60,32 @@ impl<M: BatchMachine> Group<M> {
 
     /// Executes a command on all members, and returns the result of [`StateMachine::apply`](crate::StateMachine::apply) on this one.
     ///
-    /// Every member can be asked. If it does not lead, it sends the command to the leader. If there is no leader, the
-    /// command waits for the next one.
+    /// You can call this on any member. A follower forwards the command to the leader. If there is no leader, the
+    /// command waits until one is elected.
     ///
     /// # Errors
-    /// After [`Error::Unknown`], the command may still take effect. After all others it does not. A
-    /// [`Session`](crate::Session) finds out by itself.
+    /// After [`Error::Unknown`], the command may still take effect. After any other error, it has no effect. A
+    /// [`Session`](crate::Session) resolves unknown outcomes automatically.
     pub async fn propose(&self, command: impl AsRef<[u8]>) -> Result<Bytes, Error> {
         self.execute(Request::Apply(command.as_ref())).await
     }
 
-    /// Moves a part of the state into a new group with the same members, and returns that group.
+    /// Moves part of the state into a new group with the same members, and returns the new group.
     ///
-    /// Every member calls [`StateMachine::split`](crate::StateMachine::split) with this argument, at the same place among the commands. No data goes
-    /// over the network, and this group continues to serve. The number of the new group is drawn at random from 2^63
-    /// upwards, so that members need not agree on who may use which.
+    /// Every member calls [`StateMachine::split`](crate::StateMachine::split) with this argument, at the same position
+    /// in the log. No data is sent over the network, and this group keeps serving requests. The new group gets a random
+    /// ID of at least 2^63, so members do not need to coordinate IDs.
     ///
     /// # Errors
-    /// [`Error::Rejected`] if the state machine refuses. After [`Error::Unknown`], the split may still take effect; only
-    /// the state shows whether it has.
+    /// [`Error::Rejected`] if the state machine rejects the split. After [`Error::Unknown`], the split may still take
+    /// effect; read the state to find out whether it did.
     pub async fn split(&self, argument: impl AsRef<[u8]>) -> Result<Group<M>, Error> {
         let new = GroupId((self.context.common.entropy.draw() | 1 << 63).min(u64::MAX - 1));
         self.execute(Request::Split(new, argument.as_ref())).await?;
         Ok(self.sibling(new))
     }
 
-    /// A handle of another group of the same node, as from [`Node::group`](crate::Node::group).
+    /// Returns a handle to another group on the same node, like [`Node::group`](crate::Node::group).
     #[must_use]
     pub fn sibling(&self, id: GroupId) -> Group<M> {
         Group::new(Arc::clone(&self.context), id)
@@ -117,15 +118,15 @@ impl<M: BatchMachine> Group<M> {
         self.context.post(Event::Propose { group: self.id, payload })
     }
 
-    /// Reads the state machine, and returns what `read` returns. The state contains everything that any member had
-    /// acknowledged before this call (the read is linearizable).
+    /// Performs a linearizable read of the state machine, and returns the result of `read`. The state contains
+    /// everything that any member acknowledged before this call.
     ///
-    /// Every member can be asked. `read` runs on this one, with its copy of the state, on a thread of the node. Commands and other
-    /// reads of the group wait meanwhile; for a long read there is [`Group::read_apart`].
+    /// You can call this on any member. `read` runs against the local replica, on one of the node's threads. It blocks
+    /// the group's commands and other reads, so use [`Group::read_apart`] for long-running reads.
     ///
     /// # Errors
-    /// [`Error::Unavailable`] if no majority confirms in time that the state is current, or if this member is so far behind
-    /// that it cannot apply the confirmed commands in time. [`Error::Rejected`] if `read` panics.
+    /// [`Error::Unavailable`] if no quorum confirms in time that the state is current, or if this member is too far
+    /// behind to apply the confirmed commands in time. [`Error::Rejected`] if `read` panics.
     pub async fn read<T: Send + 'static>(&self, read: impl FnOnce(&M) -> T + Send + 'static) -> Result<T, Error> {
         self.until_created().await;
         let (context, replica) = (&*self.context, self.readable_replica()?);
@@ -135,12 +136,12 @@ impl<M: BatchMachine> Group<M> {
         self.read_result(context.until(deadline, asked.result()).await)
     }
 
-    /// A long read, for which neither commands nor other reads wait. `view` runs like the function of [`Group::read`], and takes
-    /// something that later commands do not change: an `Arc`, a persistent collection, or a read transaction of a database. `read`
-    /// then gets that on a thread of its own, without a time limit.
+    /// Performs a long-running read that blocks neither commands nor other reads. `view` runs like the function passed
+    /// to [`Group::read`], and returns a view that later commands do not change: an `Arc`, a persistent collection, or
+    /// a database read transaction. `read` then receives that view on a separate thread, without a timeout.
     ///
     /// # Errors
-    /// As [`Group::read`].
+    /// Same as [`Group::read`].
     pub async fn read_apart<V: Send + 'static, T: Send + 'static>(
         &self,
         view: impl FnOnce(&M) -> V + Send + 'static,
@@ -150,8 +151,9 @@ impl<M: BatchMachine> Group<M> {
         self.context.on_worker(move || reads::guarded(|| read(view))).await?
     }
 
-    /// Reads this member's copy as it is, and asks nobody. So it also works without a majority, but **may be old**: by any time if
-    /// this member is cut off, and after a restart or a repair even older than what an earlier read has seen.
+    /// Reads the local replica without contacting other members. This works without a quorum, but the data **may be
+    /// stale**: arbitrarily so if this member is partitioned. After a restart or a repair, the data may even be older
+    /// than what an earlier read returned.
     ///
     /// # Errors
     /// [`Error::Unavailable`] while the replica is being repaired.
@@ -183,7 +185,7 @@ impl<M: BatchMachine> Group<M> {
         }
     }
 
-    /// What this member knows about the group. This asks nobody, so it may be old.
+    /// Returns this member's view of the group. No other member is contacted, so the result may be stale.
     ///
     /// # Errors
     /// If this node does not have the group.
@@ -191,7 +193,7 @@ impl<M: BatchMachine> Group<M> {
         self.replica().map(|replica| replica.status())
     }
 
-    /// The members that belong to another history than this one, if there are any.
+    /// Returns the members that have diverged from this member (split brain), if there are any.
     ///
     /// # Errors
     /// If this node does not have the group.
@@ -199,7 +201,8 @@ impl<M: BatchMachine> Group<M> {
         self.replica().map(|replica| replica.conflict())
     }
 
-    /// The members of the group, as far as this member knows. This asks nobody, so it may be old.
+    /// Returns the group's membership as known to this member. No other member is contacted, so the result may be
+    /// stale.
     ///
     /// # Errors
     /// If this node does not have the group.
@@ -207,8 +210,8 @@ impl<M: BatchMachine> Group<M> {
         self.replica().map(|replica| replica.members())
     }
 
-    /// Makes a checkpoint on this member now, so that its next start has less to do. Returns the last entry that it contains. A
-    /// durable state machine only makes itself durable.
+    /// Writes a checkpoint on this member now, so that its next startup is faster. Returns the index of the last entry
+    /// in the checkpoint. A durable state machine only makes its own state durable.
     ///
     /// # Errors
     /// [`Error::Rejected`] if the disk is full. After [`Error::Unknown`] the checkpoint is still being written.

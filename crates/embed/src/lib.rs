@@ -1,12 +1,12 @@
-//! Replicates a state machine of your own with Raft.
+//! Replicates your own state machine with Raft.
 //!
-//! You implement [`StateMachine`], three methods. A [`Node`] keeps a copy of it on each of several machines, and a
-//! [`Group`] is the handle with which your program uses it. This page explains the parts in the order in which you need
-//! them; the README lists guarantees and limits.
+//! You implement the three methods of [`StateMachine`]. A [`Node`] on each of several machines keeps a replica of it,
+//! and your application uses it through a [`Group`] handle. This page introduces the concepts in the order in which you
+//! need them; the README lists the guarantees and limits.
 //!
 //! # One node
 //!
-//! Every example on this page uses this register, which keeps the last value that was written:
+//! Every example on this page uses the following register, which stores the last value written to it:
 //!
 //! ```
 //! use kontiki_embed::{Bytes, GroupId, Node, NodeId, RestoreError, Snapshot, StateMachine};
@@ -43,25 +43,26 @@
 //! # }
 //! ```
 //!
-//! With [`Builder::data_dir`] instead of `in_memory`, the value is still there after a restart. A single node can be
-//! enough for a start; others can join it later.
+//! With [`Builder::data_dir`] instead of `in_memory`, the value survives a restart. You can start with a single node
+//! and add others later.
 //!
 //! # Commands
 //!
 //! A command is a sequence of bytes. You choose the format, and every member decodes it in [`StateMachine::apply`].
-//! What this returns is the result of [`Group::propose`], on the member that was asked.
+//! [`Group::propose`] returns the result that `apply` produced on the member where the command was proposed.
 //!
-//! All members execute the same commands in the same order, so they always agree, if `apply` depends on nothing else.
-//! If a command needs the time or a random number, put it into the command. A command that is not allowed is also
-//! executed by all members: check it in `apply`, and return the refusal as the result.
+//! All members execute the same commands in the same order, so they always agree, provided that `apply` is
+//! deterministic. If a command needs the time or a random number, include that value in the command. Invalid commands
+//! also reach every member: validate each command in `apply`, and return the rejection as its result.
 //!
-//! `apply` runs on a thread of the node, and may block. If it can fail on one member alone, or if the state is a database that is
-//! durable by itself, implement [`BatchMachine`] instead. With the feature `serde`, commands can be Rust types (`TypedCommand`).
+//! `apply` runs on one of the node's threads, and may block. If it can fail on just one member, or if the state is a
+//! database that handles its own durability, implement [`BatchMachine`] instead. With the `serde` feature, commands can
+//! be Rust types (`TypedCommand`).
 //!
 //! # Three members
 //!
-//! A cluster of three works as long as two of them do. For a test, they can be in one process, on a [`Network`] in
-//! memory:
+//! A three-member cluster is available as long as two members are running. In tests, the members can share one process
+//! and communicate over an in-memory [`Network`]:
 //!
 //! ```
 //! # use kontiki_embed::{Bytes, RestoreError, Snapshot, StateMachine};
@@ -96,29 +97,30 @@
 //! # }
 //! ```
 //!
-//! On three machines, each process has one node. It [listens](Builder::listen) at an address, and knows those of the
-//! others as its [peers](Builder::peer). At the first start, all must name the same members.
+//! On three machines, each process runs one node. Each node [listens](Builder::listen) on an address, and lists the
+//! other nodes as its [peers](Builder::peer). On the first start, all nodes must list the same initial members.
 //!
-//! One member is the leader, and puts the commands in order. You need not know which: each member sends commands to the
-//! leader by itself. If the leader fails, the others elect a new one after [`Settings::election_timeout`].
+//! One member is the leader, which orders the commands. You do not need to know which one, because every member
+//! forwards commands to the leader automatically. If the leader fails, the other members elect a new one after
+//! [`Settings::election_timeout`].
 //!
-//! # Your own transport
+//! # Custom transports
 //!
-//! Nodes connect to each other over TCP, with TLS if you turn on the feature `tls`. If you have connections between your processes already,
-//! implement [`Transport`], two methods, and give it to [`Builder::transport`].
+//! Nodes connect to each other over TCP, optionally with TLS if you enable the `tls` feature. If your processes already
+//! have connections to each other, implement the two methods of [`Transport`] and pass it to [`Builder::transport`].
 //!
 //! # Reads
 //!
-//! [`Group::read`] runs a function on the state machine of the member that is asked. Before that, the member makes sure
-//! that its copy contains everything that any member had acknowledged. This costs a message to the leader, but no
-//! write. Reads that arrive together share it. [`Group::read_apart`] is for long reads, and [`Group::read_local`] for those that
-//! may be old.
+//! [`Group::read`] runs a function on the local state machine. First, the member makes sure that its replica contains
+//! every command that any member has acknowledged. This costs a message to the leader, which concurrent reads share,
+//! but no write. Use [`Group::read_apart`] for long-running reads, and [`Group::read_local`] if stale data is
+//! acceptable.
 //!
 //! # Errors
 //!
-//! If the network or a member fails, a caller cannot always know whether its command was executed. [`Error`] says what
-//! is known. Only [`Error::Unknown`] needs care: the command may take effect now, later or never. If it must not be
-//! executed twice, use a [`Session`].
+//! If the network or a member fails, a caller cannot always know whether its command was executed. [`Error`] describes
+//! what is known. Only [`Error::Unknown`] needs special care: the command may take effect now, later or never. If a
+//! command must not be executed twice, use a [`Session`].
 //!
 //! ```
 //! # use kontiki_embed::{Bytes, RestoreError, Snapshot, StateMachine};
@@ -152,10 +154,10 @@
 //!
 //! # Many groups
 //!
-//! A group is a state machine with its own leader and its own order of commands. Divide your data into several groups
-//! if commands for one part need not wait for those of another. All groups of a node share its log and its connections.
-//! While nothing happens in a group, it costs only memory ([`Settings::sleep_after`]).
-//! [`Builder::groups`] names them, and [`Node::group`] finds one:
+//! A group is a state machine with its own leader and its own command order. Partition your data into several groups if
+//! commands for one partition do not need to wait for commands for another. All groups on a node share its log and its
+//! connections. An idle group quiesces and uses only memory ([`Settings::sleep_after`]). List the groups with
+//! [`Builder::groups`], and get a handle to one with [`Node::group`]:
 //!
 //! ```
 //! # use kontiki_embed::{Bytes, RestoreError, Snapshot, StateMachine};
@@ -185,44 +187,46 @@
 //! # }
 //! ```
 //!
-//! [`Node::metrics`] has totals of all groups, and names the busiest ones.
+//! [`Node::metrics`] returns totals across all groups, and lists the busiest ones.
 //!
-//! # Groups that come and go
+//! # Creating and removing groups
 //!
-//! While a node runs, [`Node::create_group`] adds a group, and [`Node::remove_group`] deletes one. [`Group::split`] moves a
-//! part of a state into a new group, if the state machine implements [`StateMachine::split`]; see `examples/split.rs`.
-//! Other groups do not wait for any of this, and a node finds such groups again when it starts. If there will be many,
-//! say so with [`Builder::expected_groups`].
+//! While a node is running, [`Node::create_group`] adds a group, and [`Node::remove_group`] deletes one.
+//! [`Group::split`] moves part of a group's state into a new group, if the state machine implements
+//! [`StateMachine::split`]; see `examples/split.rs`. These operations do not block other groups, and a node reopens the
+//! new groups automatically after a restart. If you expect many groups, call [`Builder::expected_groups`].
 //!
-//! To move a replica, call [`Node::join_group`] on the new node, change the members as in the next section, and call
-//! [`Node::remove_group`] on the old one.
+//! To move a replica, call [`Node::join_group`] on the new node, change the membership as described in the next
+//! section, and call [`Node::remove_group`] on the old node.
 //!
 //! # Replacing a member
 //!
-//! A member that has lost its disk has also forgotten its votes, so it must never come back under its ID. Start a new
-//! one with [`Builder::join`]. Then call [`Group::replace`] for each group, at the leader or
-//! [through it](Group::via_leader). `examples/replace_member.rs` does this. [`Group::watch`] follows leaders and members.
+//! A member that has lost its disk has also lost its votes, so it must never rejoin under its old ID. Start a new
+//! member with [`Builder::join`]. Then call [`Group::replace`] for each group, either on the leader or
+//! [via the leader](Group::via_leader). See `examples/replace_member.rs`. [`Group::watch`] reports leader and
+//! membership changes.
 //!
-//! # Two histories
+//! # Split brain
 //!
-//! If most members start with empty directories, or with older copies, they go on without what the others have. The two
-//! sides then exchange nothing and keep their data. Both log an error, and [`Group::conflict`] and [`Metrics::in_conflict`]
-//! show it. The side without a majority returns [`Error::OtherHistory`]. To go on with its data, use
-//! [`Builder::force_new_cluster`].
+//! If a majority of the members start with empty data directories or with older copies, they continue without the data
+//! that the other members hold. The two sides then stop exchanging data, and each keeps what it has. Both sides log an
+//! error, and [`Group::conflict`] and [`Metrics::in_conflict`] report the split brain. The minority side returns
+//! [`Error::OtherHistory`]. To continue with the minority's data, use [`Builder::force_new_cluster`].
 //!
-//! Older copies are noticed only while the leader still has the entries in question. After a restart, a node with several
-//! groups notices them for certain only as far as its checkpoints reach.
+//! Older copies are detected only while the leader still has the affected entries. After a restart, a node with several
+//! groups detects them reliably only up to its checkpoints.
 //!
 //! # Checkpoints
 //!
-//! The log would grow for ever, so from time to time a node saves the complete state, and removes the commands that it
-//! contains. It gets the state from [`StateMachine::snapshot`]. A large one can be written on another thread
-//! ([`Snapshot::write_later`]). New members receive the same snapshot. [`Group::export`] writes one to a file, as a backup.
+//! To keep the log from growing indefinitely, a node periodically saves the complete state as a checkpoint, and removes
+//! the commands that the checkpoint covers. It gets the state from [`StateMachine::snapshot`]. A large state can be
+//! written on another thread ([`Snapshot::write_later`]). New members receive the same snapshot. [`Group::export`]
+//! writes a snapshot to a file, as a backup.
 //!
-//! # The simulator
+//! # Deterministic simulation
 //!
-//! With the feature `simulator`, `Simulation` runs a whole cluster with your state machine in one thread, with crashes,
-//! damaged disks and lost messages. `examples/simulator.rs` is a complete test.
+//! With the `simulator` feature, `Simulation` runs a whole cluster with your state machine on a single thread, and
+//! injects crashes, disk corruption and message loss. `examples/simulator.rs` is a complete test.
 
 #![cfg(unix)]
 

@@ -8,12 +8,12 @@ use kontiki_raft::GroupId;
 
 use crate::panics::catch;
 
-/// Why a snapshot cannot be read or written: any error, so `?` works with all of them.
+/// An error in reading or writing a snapshot. Any error converts into this type, so `?` works.
 pub type RestoreError = Box<dyn std::error::Error + Send + Sync>;
 
 /// A replicated state machine. Every member has its own copy.
 ///
-/// Here is a set of words. It answers whether a word is new:
+/// This example is a set of words. Each command returns whether its word is new:
 ///
 /// ```
 /// use std::collections::BTreeSet;
@@ -49,49 +49,51 @@ pub type RestoreError = Box<dyn std::error::Error + Send + Sync>;
 /// }
 /// ```
 pub trait StateMachine: Send + 'static {
-    /// Executes a committed command, and returns the result for whoever proposed it.
+    /// Executes a committed command, and returns the result for the caller that proposed it.
     ///
     /// All members call this with the same commands in the same order. The new state and the result may depend only on
-    /// the present state and the command, not on time, random numbers, the order of a hash map, or anything outside.
-    /// After a restart, the commands since the last checkpoint are executed again.
+    /// the current state and the command, not on the time, random numbers, the iteration order of a hash map, or any
+    /// external input. After a restart, the commands since the last checkpoint are replayed.
     ///
-    /// This runs on a thread of the node, and may block. A slow command delays only the commands and reads of its group.
+    /// This method runs on one of the node's threads, and may block. A slow command delays only its own group's
+    /// commands and reads.
     ///
-    /// If every member refuses a command, return the refusal as the result. If only this one may be unable to execute it, because
-    /// it writes a file or its program may be too old, implement [`BatchMachine`](crate::BatchMachine), which can fail. A panic
-    /// stops the node.
+    /// If every member rejects a command, return the rejection as the result. If the command can fail on just this
+    /// member, because it writes a file or the application version may be too old, implement
+    /// [`BatchMachine`](crate::BatchMachine), which can return errors. A panic stops the node.
     fn apply(&mut self, command: &[u8]) -> Bytes;
 
-    /// Returns the complete present state, for a checkpoint.
+    /// Returns the complete current state, for a checkpoint.
     ///
-    /// Nothing else happens in this group until this returns. If the state is large, copy only what is necessary, and
-    /// write it in [`Snapshot::write_later`].
+    /// The group is blocked until this returns. If the state is large, copy only what is necessary, and write it in
+    /// [`Snapshot::write_later`].
     fn snapshot(&self) -> Snapshot;
 
-    /// Reads a state that [`StateMachine::snapshot`] has returned, here or on another member. `self` is always new, as
-    /// the function given to [`Builder::start`](crate::Builder::start) has made it.
+    /// Loads a state that [`StateMachine::snapshot`] returned on this or another member. `self` is always newly created
+    /// by the function passed to [`Builder::start`](crate::Builder::start).
     ///
-    /// The bytes are checked, so damaged ones are never accepted. They may come from another version of your program.
+    /// Snapshots are checksummed, so corrupt data is never accepted. A snapshot may come from another version of your
+    /// application.
     ///
     /// # Errors
-    /// If this is not a state that `self` can read.
+    /// If the snapshot cannot be read.
     fn restore(&mut self, snapshot: &mut dyn Read) -> Result<(), RestoreError>;
 
-    /// A hash of the state, or of what the last command has changed. If there is one, members compare it after each command, and
-    /// report the first index at which they [differ](crate::Divergence). So it should be cheap, and not depend on the version of
-    /// the program or the compiler, as Rust's default hasher does.
+    /// Returns a hash of the state, or of the last command's changes. If a hash is provided, members compare it after
+    /// each command, and report the first index at which they [differ](crate::Divergence). The hash should therefore be
+    /// cheap to compute and, unlike Rust's default hasher, stable across application and compiler versions.
     fn state_digest(&self) -> Option<u64> {
         None
     }
 
-    /// Moves a part of the state into a new state machine, for the group `new`. Only needed for
-    /// [`Group::split`](crate::Group::split), whose argument says which part.
+    /// Moves part of the state into a new state machine for the group `new`. Needed only for
+    /// [`Group::split`](crate::Group::split), whose argument selects the part to move.
     ///
-    /// This is a command like any other, and must be as deterministic as [`StateMachine::apply`]. Remember `new`, so that
-    /// you can tell clients where the part has gone.
+    /// A split is a command like any other, and must be as deterministic as [`StateMachine::apply`]. Record `new` in
+    /// the state, so that you can tell clients where the data has moved.
     ///
     /// # Errors
-    /// The reason why the state cannot be split like this. It must then stay as it is.
+    /// The reason why the state cannot be split as requested. The state must then remain unchanged.
     fn split(&mut self, new: GroupId, argument: &[u8]) -> Result<Self, String>
     where
         Self: Sized,
@@ -114,8 +116,8 @@ pub(crate) enum Content {
 }
 
 impl Snapshot {
-    /// A snapshot that is written on another thread, while the state machine continues. `write` must write the state
-    /// as it was when [`StateMachine::snapshot`] was called, so it needs a copy, or data that does not change.
+    /// Creates a snapshot that is written on another thread while the state machine keeps running. `write` must write
+    /// the state as it was when [`StateMachine::snapshot`] was called, so it needs a copy or immutable data.
     ///
     /// If `write` fails for a checkpoint, the node stops.
     pub fn write_later(write: impl FnOnce(&mut dyn Write) -> Result<(), RestoreError> + Send + 'static) -> Snapshot {

@@ -1,4 +1,4 @@
-//! Changes of the members of a group, and of its leader.
+//! Membership changes and leadership transfers.
 
 use std::time::Duration;
 
@@ -15,9 +15,9 @@ use crate::watch::Report;
 const AGAIN: Duration = Duration::from_millis(20);
 
 impl<M: BatchMachine> Group<M> {
-    /// A handle whose changes of the members and of the leader work on any member, because it passes them on to the leader:
-    /// `group.via_leader().replace(old, new)`. They never return [`Error::NotLeader`], but [`Error::Unavailable`] if no leader is
-    /// found in time.
+    /// Returns a handle that forwards membership changes and leadership transfers to the leader, so that they work on
+    /// any member: `group.via_leader().replace(old, new)`. These calls never return [`Error::NotLeader`]; they return
+    /// [`Error::Unavailable`] if no leader is found in time.
     #[must_use]
     pub fn via_leader(&self) -> Group<M> {
         let mut group = self.clone();
@@ -25,20 +25,20 @@ impl<M: BatchMachine> Group<M> {
         group
     }
 
-    /// Adds a member that receives all commands but does not vote. Its node must be started with
-    /// [`Builder::join`](crate::Builder::join), or call [`Node::join_group`](crate::Node::join_group).
+    /// Adds a learner: a member that receives all commands but does not vote. The learner's node must be started with
+    /// [`Builder::join`](crate::Builder::join), or must call [`Node::join_group`](crate::Node::join_group).
     ///
     /// # Errors
-    /// [`Error::NotLeader`] on other members than the leader; see [`Group::via_leader`].
+    /// [`Error::NotLeader`] if this member is not the leader; see [`Group::via_leader`].
     pub async fn add_learner(&self, member: NodeId) -> Result<(), Error> {
         self.change(Change::AddLearner(member)).await
     }
 
-    /// Gives a learner a vote, as soon as it has received everything.
+    /// Promotes a learner to a voter as soon as it has caught up.
     ///
     /// # Errors
-    /// [`Error::NotLeader`] on other members than the leader; see [`Group::via_leader`]. [`Error::Rejected`] if the learner does not catch up in
-    /// time.
+    /// [`Error::NotLeader`] if this member is not the leader; see [`Group::via_leader`]. [`Error::Rejected`] if the
+    /// learner does not catch up in time.
     pub async fn promote(&self, learner: NodeId) -> Result<(), Error> {
         self.until_created().await;
         let replica = self.member_replica()?;
@@ -52,20 +52,21 @@ impl<M: BatchMachine> Group<M> {
         self.change(Change::Promote(learner)).await
     }
 
-    /// Removes a member. After that it can be added again. This is refused while the other voters would have no majority that can be
-    /// reached.
+    /// Removes a member, which can be added again later. The removal is rejected if the remaining voters would have no
+    /// reachable quorum.
     ///
     /// # Errors
-    /// [`Error::NotLeader`] on other members than the leader; see [`Group::via_leader`].
+    /// [`Error::NotLeader`] if this member is not the leader; see [`Group::via_leader`].
     pub async fn remove(&self, member: NodeId) -> Result<(), Error> {
         self.change(Change::Remove(member)).await
     }
 
-    /// Puts a new member in the place of one that is lost: adds it, gives it a vote when it has caught up, and removes the old
-    /// one. Its node must be started as for [`Group::add_learner`]. After an error, call this again: it skips what is done.
+    /// Replaces a lost member: adds the new member, promotes it once it has caught up, and removes the old member. The
+    /// new member's node must be started as described for [`Group::add_learner`]. After an error, call this again:
+    /// completed steps are skipped.
     ///
     /// # Errors
-    /// As for these three steps.
+    /// The errors of those three steps.
     pub async fn replace(&self, old: NodeId, new: NodeId) -> Result<(), Error> {
         self.until_created().await;
         let (replica, rejected) = (self.member_replica()?, |reason| Err(Error::Rejected { reason }));
@@ -92,11 +93,11 @@ impl<M: BatchMachine> Group<M> {
         if members().is_member(old) { self.remove(old).await } else { Ok(()) }
     }
 
-    /// Hands the leadership over to another member, for example before this node is shut down.
+    /// Transfers leadership to another member, for example before shutting down this node.
     ///
     /// # Errors
-    /// [`Error::NotLeader`] on other members than the leader; see [`Group::via_leader`]. [`Error::Rejected`] if the other member does not take
-    /// over.
+    /// [`Error::NotLeader`] if this member is not the leader; see [`Group::via_leader`]. [`Error::Rejected`] if the
+    /// other member does not take over.
     pub async fn transfer(&self, to: NodeId) -> Result<(), Error> {
         self.until_created().await;
         let (context, replica) = (&*self.context, self.member_replica()?);
@@ -124,12 +125,13 @@ impl<M: BatchMachine> Group<M> {
         Ok(())
     }
 
-    /// Says who should lead. Among the voters that are up to date, one with the highest priority does, some election timeouts after
-    /// it has become available. The default is 100. A member with 0 leads only after a [transfer](Group::transfer), so a
-    /// group that has only such followers does not survive its leader.
+    /// Sets a member's leadership priority. An up-to-date voter with the highest priority becomes the leader a few
+    /// election timeouts after it becomes available. The default is 100. A member with priority 0 becomes the leader
+    /// only through a [transfer](Group::transfer), so a group whose followers all have priority 0 cannot survive a
+    /// leader failure.
     ///
     /// # Errors
-    /// [`Error::NotLeader`] on other members than the leader; see [`Group::via_leader`].
+    /// [`Error::NotLeader`] if this member is not the leader; see [`Group::via_leader`].
     pub async fn set_priority(&self, member: NodeId, priority: u8) -> Result<(), Error> {
         self.change(Change::SetPriority(member, priority)).await
     }

@@ -12,7 +12,7 @@ use crate::adapter::common::Common;
 /// Number of groups that are named.
 const BUSIEST: usize = 10;
 
-/// Totals of all groups of a node. Returned by [`Node::metrics`](crate::Node::metrics).
+/// Totals across all groups on a node. Returned by [`Node::metrics`](crate::Node::metrics).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Metrics {
@@ -20,35 +20,36 @@ pub struct Metrics {
     pub groups: usize,
     /// Groups that this node leads.
     pub led: usize,
-    /// Groups in which it knows no leader.
+    /// Groups for which this node knows of no leader.
     pub without_leader: usize,
-    /// Groups whose data here is being repaired.
+    /// Groups whose local replica is being repaired.
     pub repairing: usize,
-    /// Groups with members of another history. Anything above zero deserves an alert.
+    /// Groups that have a split brain. Alert on any value above zero.
     pub in_conflict: usize,
-    /// Groups that do not count this node as a member: it was removed, or has lost its disk. This deserves an alert.
+    /// Groups that do not count this node as a member, because it was removed or has lost its disk. Alert on any value
+    /// above zero.
     pub excluded: usize,
-    /// Groups whose state machine here cannot go on. This deserves an alert.
+    /// Groups whose local state machine has failed. Alert on any value above zero.
     pub failed: usize,
-    /// Groups whose [digests](crate::Divergence) differ between members. This deserves an alert.
+    /// Groups whose [digests](crate::Divergence) differ between members. Alert on any value above zero.
     pub diverged: usize,
-    /// True if a durable state machine has started with less than it had reported as durable.
+    /// True if a durable state machine was missing data at startup that it had reported as durable.
     pub lost_durable_data: bool,
-    /// How often a group has got a new leader since the node started.
+    /// Number of leader changes in all groups since the node started.
     pub leader_changes: u64,
-    /// Writes of the log since the node started, each with a sync.
+    /// Number of log writes, each with a sync, since the node started.
     pub log_writes: u64,
-    /// The time that they have taken together.
+    /// Total duration of those log writes.
     pub log_write_time: Duration,
-    /// True if the data directory was deleted, moved or replaced while the node runs. This deserves an alert, too.
+    /// True if the data directory was deleted, moved or replaced while the node was running. Alert on this.
     pub files_gone: bool,
-    /// Entries that are committed, and not yet applied here.
+    /// Entries that are committed but not yet applied on this node.
     pub unapplied: u64,
-    /// Size of the log's files, in bytes.
+    /// Size of the log files, in bytes.
     pub log_bytes: u64,
-    /// Commands that were applied since the last call.
+    /// Commands applied since the last call.
     pub commands: u64,
-    /// The ten groups with most of these commands, and their numbers of commands. The busiest is first.
+    /// The ten groups that applied the most commands since the last call, with their command counts, busiest first.
     pub busiest: Vec<(GroupId, u64)>,
 }
 
@@ -83,7 +84,7 @@ impl Metrics {
         metrics
     }
 
-    /// The totals in Prometheus' text format, with names that begin with `kontiki_embed_`.
+    /// Returns the totals in the Prometheus text format, with metric names that begin with `kontiki_embed_`.
     #[must_use]
     pub fn to_prometheus(&self) -> String {
         let gauges = [

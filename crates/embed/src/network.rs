@@ -10,9 +10,9 @@ use kontiki_transport::{Frame, Received};
 use crate::transport::Deliver;
 use crate::waiting::lock;
 
-/// Connects nodes of one process in memory, for tests. Clones are the same network.
+/// An in-memory network that connects nodes in the same process, for tests. Clones refer to the same network.
 ///
-/// Single members can be cut off, as if their cable was pulled:
+/// You can disconnect individual members to simulate a network partition:
 ///
 /// ```
 /// # use kontiki_embed::{Bytes, RestoreError, Snapshot, StateMachine};
@@ -74,13 +74,13 @@ impl State {
 }
 
 impl Network {
-    /// A network for a cluster that begins with these members. Others can join it later.
+    /// Creates a network for a cluster with these initial members. Other members can join later.
     #[must_use]
     pub fn new(members: impl IntoIterator<Item = NodeId>) -> Network {
         Network { members: members.into_iter().collect(), state: Arc::default() }
     }
 
-    /// Cuts a member off. Messages to and from it are lost.
+    /// Disconnects a member. Messages to and from it are dropped.
     pub fn disconnect(&self, member: NodeId) {
         let mut state = lock(&self.state);
         if !state.disconnected.contains(&member) {
@@ -89,7 +89,7 @@ impl Network {
         }
     }
 
-    /// Connects a member again.
+    /// Reconnects a member.
     pub fn reconnect(&self, member: NodeId) {
         let mut state = lock(&self.state);
         if state.disconnected.remove(&member) {

@@ -28,10 +28,11 @@ use crate::state::State;
 /// How often to look whether the last calls have ended.
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
 
-/// One member of a cluster, with its copy of every group. Usually a process has one.
+/// One member of a cluster, with its replica of each group. A process usually runs one node.
 ///
-/// Stop it with [`Node::shutdown`]. Dropping it also stops it, but blocks the thread until its state machines have ended
-/// their work, and the other members have to elect new leaders. Nothing that was acknowledged is lost in either case.
+/// Stop the node with [`Node::shutdown`]. Dropping the node also stops it, but blocks the thread until the state
+/// machines have finished their work, and forces the other members to elect new leaders. No acknowledged command is
+/// lost in either case.
 pub struct Node<M: BatchMachine> {
     context: Arc<NodeContext<M>>,
     address: Option<SocketAddr>,
@@ -40,18 +41,18 @@ pub struct Node<M: BatchMachine> {
     running: Option<Running<M>>,
 }
 
-/// Totals of what a node and the others have sent each other over the network. Nodes on a
-/// [`Network`](crate::Network) in memory or with a [transport of their own](crate::Transport) do not count.
+/// Total network traffic between a node and its peers. Traffic over an in-memory [`Network`](crate::Network) or a
+/// [custom transport](crate::Transport) is not counted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Traffic {
-    /// Messages to other nodes.
+    /// Messages sent to other nodes.
     pub messages_sent: u64,
-    /// Messages from other nodes.
+    /// Messages received from other nodes.
     pub messages_received: u64,
-    /// Their bytes.
+    /// Bytes sent to other nodes.
     pub bytes_sent: u64,
-    /// Their bytes.
+    /// Bytes received from other nodes.
     pub bytes_received: u64,
 }
 
@@ -93,7 +94,8 @@ impl<M: BatchMachine> fmt::Debug for Node<M> {
 }
 
 impl<M: BatchMachine> Node<M> {
-    /// Describes a new node. The ID must belong to this node alone, also after it has been removed.
+    /// Returns a builder for a node. The ID must be unique, and must not be reused even after the node has been
+    /// removed.
     pub fn builder(id: NodeId) -> Builder<M> {
         Builder::new(id)
     }
@@ -104,13 +106,13 @@ impl<M: BatchMachine> Node<M> {
         self.context.common.member
     }
 
-    /// The address at which this node accepts connections, if it does.
+    /// The address on which this node accepts connections, if any.
     #[must_use]
     pub fn address(&self) -> Option<SocketAddr> {
         self.address
     }
 
-    /// A handle of a group. If the node does not have it, all its calls return
+    /// Returns a handle to a group. If the node does not have the group, all calls on the handle return
     /// [`Error::UnknownGroup`].
     #[must_use]
     pub fn group(&self, id: GroupId) -> Group<M> {
@@ -125,12 +127,12 @@ impl<M: BatchMachine> Node<M> {
         groups
     }
 
-    /// Creates a group with an empty state machine. Call this on each of `members`, with the same ones; the group works
-    /// as soon as a majority has. When this returns, the node has the group after every restart as well.
+    /// Creates a group with an empty state machine. Call this on every node in `members`, with the same list; the group
+    /// is available as soon as a majority has created it. Once this returns, the group survives restarts of the node.
     ///
     /// # Errors
-    /// [`Error::GroupExists`] if the node has the group already. [`Error::Rejected`] if the node is not among the members,
-    /// or the group was removed from it.
+    /// [`Error::GroupExists`] if the node already has the group. [`Error::Rejected`] if the node is not among the
+    /// members, or the group was removed from this node.
     pub async fn create_group(
         &self,
         id: GroupId,
@@ -145,20 +147,21 @@ impl<M: BatchMachine> Node<M> {
         self.open_group(reservation, move |common| Ok(Some((members, common.new_state(id)?)))).await
     }
 
-    /// Prepares this node for a group that others have. It receives the state after the leader has called
+    /// Prepares this node to join an existing group. The node receives the state after the leader calls
     /// [`Group::add_learner`].
     ///
     /// # Errors
-    /// As [`Node::create_group`].
+    /// Same as [`Node::create_group`].
     pub async fn join_group(&self, id: GroupId) -> Result<Group<M>, Error> {
         self.open_group(self.reserve_new(id)?, |_| Ok(None)).await
     }
 
-    /// Like [`Node::join_group`], but also for a group that was removed from this node. The replica is then a new member under the
-    /// old ID, so the group must [remove](Group::remove) the old one before it adds this one. Handles from before stay closed.
+    /// Like [`Node::join_group`], but also works for a group that was removed from this node. The replica is then a new
+    /// member with the old ID, so the group must [remove](Group::remove) the old member before adding this one.
+    /// Existing handles remain closed.
     ///
     /// # Errors
-    /// [`Error::GroupExists`] if the node has the group already.
+    /// [`Error::GroupExists`] if the node already has the group.
     pub async fn rejoin_group(&self, id: GroupId) -> Result<Group<M>, Error> {
         let reservation = Reservation::new(&self.context.common, id)?;
         let returns = reservation.was_removed;
@@ -203,11 +206,11 @@ impl<M: BatchMachine> Node<M> {
         self.context.call(0, order).await.map(|_| self.group(id))
     }
 
-    /// Removes a group and its data from this node. It can return only through [`Node::rejoin_group`].
+    /// Removes a group and its data from this node. The group can be added back only with [`Node::rejoin_group`].
     ///
-    /// To end a group, call this on all its members. To leave a group that goes on, call [`Group::remove`] at its leader
-    /// first; otherwise the others count this node as a member that is down. If a split of the group is under way, this waits
-    /// until a majority has the new group, but not longer than five election timeouts.
+    /// To delete a group entirely, call this on all of its members. To leave a group that keeps running, first call
+    /// [`Group::remove`] on its leader; otherwise the other members treat this node as a member that is down. If the
+    /// group is being split, this waits up to five election timeouts for a majority to create the new group.
     ///
     /// # Errors
     /// [`Error::UnknownGroup`] if the node does not have the group.
@@ -222,15 +225,15 @@ impl<M: BatchMachine> Node<M> {
         self.context.call(0, order).await.map(|_| ())
     }
 
-    /// Totals of all groups, and the busiest ones since the last call. This looks at every group, so call it every few
-    /// seconds at most, and from one place.
+    /// Returns totals across all groups, and the busiest groups since the last call. This visits every group, so call
+    /// it at most every few seconds, and from only one place.
     #[must_use]
     pub fn metrics(&self) -> Metrics {
         let files_gone = self.running.as_ref().is_some_and(|running| running.files.is_gone());
         Metrics { files_gone, ..Metrics::collect(&self.context.common, &self.timings) }
     }
 
-    /// What this node and the others have sent each other since it started.
+    /// Returns the traffic between this node and its peers since the node started.
     #[must_use]
     pub fn traffic(&self) -> Traffic {
         let Some(Sockets { transport, .. }) = self.running.as_ref().and_then(|running| running.sockets.as_ref()) else {
@@ -244,16 +247,17 @@ impl<M: BatchMachine> Node<M> {
         })
     }
 
-    /// Waits until the node stops by itself, and returns the reason. This happens if its disk fails, if a state
-    /// machine panics, or if those of all its groups have [failed](BatchMachine::apply_batch). The process should then end and start again.
+    /// Waits until the node stops because of a failure, and returns the reason. This happens if the disk fails, if a
+    /// state machine panics, or if the state machines of all groups have [failed](BatchMachine::apply_batch). The
+    /// process should then exit and be restarted.
     pub async fn stopped(&self) -> String {
         let mut failure = self.context.failure.subscribe();
         let reason = failure.wait_for(Option::is_some).await;
         reason.ok().and_then(|reason| reason.clone()).unwrap_or_default()
     }
 
-    /// Hands over the groups that this member leads, lets the commands end that are under way, and stops the node. When this
-    /// returns, the data directory can be used again.
+    /// Transfers leadership of the groups that this member leads, waits for in-flight commands, and stops the node.
+    /// Once this returns, the data directory can be reused.
     pub async fn shutdown(mut self) {
         self.hand_over().await;
         self.context.stop();

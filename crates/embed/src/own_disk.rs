@@ -8,8 +8,8 @@ use crate::batch::BatchMachine;
 use crate::builder::Builder;
 
 impl<M: BatchMachine> Builder<M> {
-    /// The disk that has the [data directory](Builder::data_dir), for example a [`kontiki_world::FaultyDisk`]. Without this
-    /// call it is the operating system's.
+    /// Sets the disk that holds the [data directory](Builder::data_dir), for example a [`kontiki_world::FaultyDisk`].
+    /// The default is the operating system's file system.
     #[doc(hidden)]
     pub fn disk(mut self, disk: Arc<dyn Disk>) -> Self {
         self.disk = Some(disk);

@@ -1,4 +1,4 @@
-//! Where a state machine that is durable by itself keeps its files.
+//! Where a durable state machine keeps its files.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -8,7 +8,8 @@ use kontiki_world::Disk;
 
 use crate::batch::Failure;
 
-/// What the function given to [`Builder::open`](crate::Builder::open) gets, to open the state machine of a group.
+/// The argument that the function passed to [`Builder::open`](crate::Builder::open) receives to open a group's state
+/// machine.
 #[derive(Debug)]
 pub struct Place<'a> {
     pub(crate) group: GroupId,
@@ -25,8 +26,9 @@ impl Place<'_> {
         self.group
     }
 
-    /// A directory for this state machine alone, inside the node's. It exists. The node empties it before the state machine loads a
-    /// snapshot, and when the group is removed; the old state machine is dropped before that.
+    /// Returns an existing directory inside the node's data directory that is reserved for this state machine. The node
+    /// empties it before the state machine loads a snapshot, and when the group is removed; the old state machine is
+    /// dropped first.
     ///
     /// # Errors
     /// If the state machine is not [durable](crate::BatchMachine::DURABLE), or the node has no real disk.
@@ -41,8 +43,8 @@ impl Place<'_> {
         }
     }
 
-    /// The same directory, and the disk that has it. A state machine that reads and writes through this also works in memory, and
-    /// in the simulator, where it meets power failures and damage.
+    /// Returns the same directory, and the disk that holds it. A state machine that does all of its I/O through this
+    /// disk also works in memory, and in the simulator, which injects power failures and corruption.
     ///
     /// # Errors
     /// If the state machine is not [durable](crate::BatchMachine::DURABLE).

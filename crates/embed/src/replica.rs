@@ -15,7 +15,7 @@ use crate::state::State;
 use crate::task_queue::TaskQueue;
 use crate::waiting::lock;
 
-/// What a member knows about a group. On a member that was cut off from the others, this may be old.
+/// A member's view of a group. It may be stale if the member is partitioned from the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Status {
@@ -23,21 +23,23 @@ pub struct Status {
     pub leader: Option<NodeId>,
     /// True if this member is the leader.
     pub leads: bool,
-    /// Number of the present term. Each election begins a new one.
+    /// The current term. Each election starts a new term.
     pub term: Term,
-    /// Last entry of the log that is known to be committed.
+    /// The index of the last log entry known to be committed.
     pub committed: Index,
-    /// Last entry that the state machine here has applied.
+    /// The index of the last entry that the local state machine has applied.
     pub applied: Index,
-    /// True if the data here was damaged and is being repaired. Until then this member does not take part in the group.
+    /// True if the local replica is corrupt and is being repaired. This member does not participate in the group until
+    /// the repair is complete.
     pub repairing: bool,
     /// True if this member was removed from the group, or has lost its data.
     pub excluded: bool,
-    /// True if members belong to another history. [`Group::conflict`](crate::Group::conflict) says more.
+    /// True if the group has a split brain. See [`Group::conflict`](crate::Group::conflict) for details.
     pub in_conflict: bool,
-    /// True if this replica has stopped, because its state machine cannot go on. [`Report::failure`](crate::Report) says why.
+    /// True if this replica has stopped because its state machine failed. [`Report::failure`](crate::Report) gives the
+    /// reason.
     pub failed: bool,
-    /// True if the state here differs from that of another member. [`Report::divergence`](crate::Report) says more.
+    /// True if the local state differs from another member's. See [`Report::divergence`](crate::Report) for details.
     pub diverged: bool,
 }
 
@@ -45,11 +47,11 @@ pub struct Status {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Members {
-    /// Members that vote. A majority of them must have a command before it is committed.
+    /// Voting members. A command is committed once a majority of them has stored it.
     pub voters: Vec<NodeId>,
-    /// Members that only receive the commands.
+    /// Non-voting members, which only receive the commands.
     pub learners: Vec<NodeId>,
-    /// The [priorities](crate::Group::set_priority) that are not the default.
+    /// The [priorities](crate::Group::set_priority) that differ from the default.
     pub priorities: BTreeMap<NodeId, u8>,
 }
 

@@ -10,14 +10,15 @@ use crate::error::Error;
 use crate::group::Group;
 use crate::sessions::TOKEN_DISTANCE;
 
-/// Identifies a session on all members of its group. It is below 2^53, so it can be a number in JSON.
+/// Identifies a session on all members of its group. The ID is less than 2^53, so it can be represented as a JSON
+/// number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SessionId(pub u64);
 
-/// Executes one command after the other, each exactly once. Made by [`Group::open_session`].
+/// Executes commands one at a time, each exactly once. Created by [`Group::open_session`].
 ///
-/// A group keeps 16,384 sessions, and ends the one that was not used for the longest time when another one is opened. For commands
-/// at the same time, open a session for each task.
+/// A group keeps up to 16,384 sessions; opening another evicts the least recently used session. To run commands
+/// concurrently, open a session for each task.
 pub struct Session<M: BatchMachine> {
     group: Group<M>,
     id: SessionId,
@@ -31,17 +32,18 @@ impl<M: BatchMachine> fmt::Debug for Session<M> {
 }
 
 impl<M: BatchMachine> Session<M> {
-    /// For a client outside this process, which numbers its commands itself: see [`Group::propose_once`].
+    /// Returns the session's ID, for a client in another process that assigns its own serial numbers: see
+    /// [`Group::propose_once`].
     #[must_use]
     pub fn id(&self) -> SessionId {
         self.id
     }
 
-    /// Like [`Group::propose`], but repeats the command until its result is known, through changes of the leader and without a time
-    /// limit. If you drop the future, the command may still take effect, but not after the next one of this session.
+    /// Like [`Group::propose`], but retries the command until its result is known, across leader changes and without a
+    /// timeout. If you drop the future, the command may still take effect, but not after the session's next command.
     ///
     /// # Errors
-    /// [`Error::Unknown`] only if this node or its replica stops meanwhile.
+    /// [`Error::Unknown`] only if this node or its replica stops during the call.
     pub async fn propose(&mut self, command: impl AsRef<[u8]>) -> Result<Bytes, Error> {
         self.serial += 1;
         let (context, mut may_take_effect) = (&*self.group.context, false);
@@ -58,21 +60,21 @@ impl<M: BatchMachine> Session<M> {
         }
     }
 
-    /// Ends the session, so that it takes no other's place.
+    /// Closes the session, so that it no longer counts toward the session limit.
     ///
     /// # Errors
-    /// As [`Group::propose`].
+    /// Same as [`Group::propose`].
     pub async fn close(self) -> Result<(), Error> {
         self.group.close_session(self.id).await
     }
 }
 
 impl<M: BatchMachine> Group<M> {
-    /// Opens a session, whose commands are executed exactly once (dissertation §6.3). All members must run a version of this crate
-    /// that has sessions; an older one stops when it meets one.
+    /// Opens a session, whose commands are executed exactly once (Raft dissertation §6.3). All members must run a
+    /// version of this crate that supports sessions; an older version stops when it encounters a session entry.
     ///
     /// # Errors
-    /// [`Error::Unavailable`] if there is no result in time. Try again then.
+    /// [`Error::Unavailable`] if there is no result in time. It is safe to retry.
     pub async fn open_session(&self) -> Result<Session<M>, Error> {
         match self.repeat(Request::OpenSession).await {
             Ok(mut id) => Ok(Session { group: self.clone(), id: SessionId(id.get_u64_le()), serial: 0 }),
@@ -81,14 +83,17 @@ impl<M: BatchMachine> Group<M> {
         }
     }
 
-    /// Executes a command unless the session has had this serial number before, and returns its first result. Number the commands of
-    /// a session upwards from 1, and send the next one only when you are done with the one before.
+    /// Executes a command unless the session has already used this serial number, and returns the result of the first
+    /// execution. Number a session's commands in increasing order from 1, and send each command only when you are done
+    /// with the previous one.
     ///
-    /// This is for clients that must outlive a member: after any error, or after no answer, they send the same again to any member.
+    /// This method is for clients that must survive a member failure: after an error or a timeout, they resend the same
+    /// request to any member.
     ///
     /// # Errors
-    /// After [`Error::Unknown`], call this again with the same arguments. [`Error::SessionExpired`] and [`Error::ResultLost`] are
-    /// final. All others mean that this call has had no effect, but say nothing about earlier ones.
+    /// After [`Error::Unknown`], call this again with the same arguments. [`Error::SessionExpired`] and
+    /// [`Error::ResultLost`] are final. Any other error means that this call had no effect, but says nothing about
+    /// earlier attempts.
     pub async fn propose_once(
         &self,
         session: SessionId,
@@ -101,10 +106,10 @@ impl<M: BatchMachine> Group<M> {
         self.repeat(Request::ApplyOnce { session: session.0, serial, command: command.as_ref() }).await
     }
 
-    /// Ends a session, if it exists.
+    /// Closes a session, if it exists.
     ///
     /// # Errors
-    /// As [`Group::propose`].
+    /// Same as [`Group::propose`].
     pub async fn close_session(&self, session: SessionId) -> Result<(), Error> {
         self.repeat(Request::CloseSession(session.0)).await.map(drop)
     }

@@ -1,4 +1,4 @@
-//! The times of a node.
+//! A node's timeouts and intervals.
 
 use std::time::Duration;
 
@@ -20,9 +20,9 @@ const HEARTBEATS_PER_ELECTION_MIN: u32 = 5;
 /// Longest time that can be set. It keeps all numbers of ticks far from their limits.
 const TIME_MAX: Duration = Duration::from_secs(3_600);
 
-/// All times of a node. They should be the same on all members of a cluster.
+/// A node's timeouts and intervals. They should be the same on all members of a cluster.
 ///
-/// The defaults suit members in one data centre. If messages take long, make all times longer:
+/// The defaults suit members in a single data center. If network latency is high, increase all of them:
 ///
 /// ```
 /// use std::time::Duration;
@@ -37,18 +37,19 @@ const TIME_MAX: Duration = Duration::from_secs(3_600);
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Settings {
-    /// How often a leader reports to the others that it is alive. It should be longer than a message and its answer
-    /// take. 100 ms by default.
+    /// The interval between the leader's heartbeats. It should be longer than the round-trip time between members. The
+    /// default is 100 ms.
     pub heartbeat_interval: Duration,
-    /// The others elect a new leader after this time without a message from the old one. If its process ends, they do
-    /// so at once. At least five heartbeat intervals; 1 s by default.
+    /// How long followers wait without hearing from the leader before they elect a new one. If the leader's process
+    /// exits, they start an election immediately. Must be at least five heartbeat intervals. The default is 1 s.
     pub election_timeout: Duration,
-    /// How long a call waits for its result. It must be longer than the election timeout, so that calls can outlast a
-    /// change of leader. 10 s by default.
+    /// How long a call waits for its result. Must be longer than the election timeout, so that calls can survive a
+    /// leader change. The default is 10 s.
     pub request_timeout: Duration,
-    /// On a node with more than one group, a group sleeps while nothing is under way in it: it costs no processor time and no
-    /// messages. After an election its members must agree on that, and one that has not answered is asked again after this
-    /// time. 100 ms by default. With [`Duration::MAX`] no group sleeps, and each has its own timers and heartbeats.
+    /// On a node with more than one group, an idle group quiesces (sleeps): it uses no CPU time and sends no messages.
+    /// After an election, the members must agree to quiesce, and a member that has not responded is asked again after
+    /// this interval. The default is 100 ms. With [`Duration::MAX`], groups never quiesce, and each has its own timers
+    /// and heartbeats.
     #[doc(alias("quiesce", "hibernate"))]
     pub sleep_after: Duration,
 }

@@ -44,20 +44,21 @@ type Live<M> = Arc<dyn Fn(Client<M>) -> Ended + Send + Sync>;
 type Check<M> = Arc<dyn Fn(&[&M]) -> Result<(), String> + Send + Sync>;
 type Make<M> = Arc<dyn Fn(&Place<'_>) -> Result<M, Failure> + Send + Sync>;
 
-/// A test of a state machine in the simulator.
+/// A deterministic simulation test of a state machine.
 ///
-/// The whole cluster runs in one thread, with the production code of the log, the consensus and the checkpoints. Disks,
-/// networks and clocks are simulated: members crash, disks are slow or damaged, and messages get lost. The same seed
-/// always gives the same run, so every failure can be repeated. Raft's own properties are checked as well.
+/// The whole cluster runs on a single thread, with the production code for the log, consensus and checkpoints. Disks,
+/// networks and clocks are simulated: members crash, disks are slow or corrupt data, and messages are lost. The same
+/// seed always produces the same run, so every failure is reproducible. Raft's own properties are checked as well.
 ///
-/// The state machine and the clients must not use threads, real time or random numbers of their own. They may not
-/// depend on the order of a `HashMap` either.
+/// The state machine and the clients must not use their own threads, real time or random numbers. They must not depend
+/// on the iteration order of a `HashMap` either.
 ///
-/// A state machine sometimes takes seconds. A durable one keeps its files on [`Place::disk`], where a crash loses any part of what
-/// was not synced. It is an error if it comes back with less than it has reported as durable, or if [digests](crate::Divergence) differ.
+/// The simulator sometimes stalls a state machine for several seconds. A durable state machine keeps its files on
+/// [`Place::disk`], where a crash can lose any unsynced data. The test fails if the state machine loses data that it
+/// had reported as durable, or if [digests](crate::Divergence) differ.
 ///
-/// Clients may split the group. The new groups meet the same faults, but only the clients check them, and their members
-/// are not replaced.
+/// Clients may split the group. The new groups are subject to the same faults, but only the clients check them, and
+/// their members are not replaced.
 pub struct Simulation<M: BatchMachine> {
     make: Make<M>,
     clients: Vec<Live<M>>,
@@ -78,25 +79,25 @@ impl<M: BatchMachine> fmt::Debug for Simulation<M> {
 pub struct SimulationFailure {
     /// The seed of the run.
     pub seed: u64,
-    /// What was wrong.
+    /// A description of the failure.
     pub what: String,
-    /// What was done to the cluster.
+    /// The faults that were injected.
     pub faults: String,
 }
 
 impl<M: BatchMachine> Simulation<M> {
-    /// A cluster of this state machine, without clients.
+    /// Creates a simulated cluster that runs this state machine, with no clients.
     pub fn new(machine: impl Fn(GroupId) -> M + Send + Sync + 'static) -> Simulation<M> {
         Simulation::open(move |place| Ok(machine(place.group())))
     }
 
-    /// The same, with the function that [`Builder::open`](crate::Builder::open) takes.
+    /// Like `new`, but takes the same function as [`Builder::open`](crate::Builder::open).
     pub fn open(machine: impl Fn(&Place<'_>) -> Result<M, Failure> + Send + Sync + 'static) -> Simulation<M> {
         Simulation { make: Arc::new(machine), clients: Vec::new(), check: Arc::new(|_| Ok(())) }
     }
 
-    /// Adds a client. It sends requests until [`Client::next`] returns `None`, and returns an error if it has seen
-    /// something wrong.
+    /// Adds a client. The client sends requests until [`Client::next`] returns `None`, and returns an error if it
+    /// observes incorrect behavior.
     #[must_use]
     pub fn client<F>(mut self, live: impl Fn(Client<M>) -> F + Send + Sync + 'static) -> Simulation<M>
     where
@@ -106,15 +107,15 @@ impl<M: BatchMachine> Simulation<M> {
         self
     }
 
-    /// Checks the state machines of all members at the end, when all faults are over and all members have applied the
-    /// same commands.
+    /// Adds a final check of all members' state machines. It runs once the faults have stopped and all members have
+    /// applied the same commands.
     #[must_use]
     pub fn check(mut self, check: impl Fn(&[&M]) -> Result<(), String> + Send + Sync + 'static) -> Simulation<M> {
         self.check = Arc::new(check);
         self
     }
 
-    /// Runs the test with the faults of this seed.
+    /// Runs the test with the faults generated from this seed.
     ///
     /// # Errors
     /// If a property does not hold.
@@ -276,8 +277,8 @@ impl<M: BatchMachine> fmt::Debug for Client<M> {
 }
 
 impl<M: BatchMachine> Client<M> {
-    /// Waits for a short time, and returns a handle on one of the running members. A member that may have a stale state,
-    /// such as a deposed leader, is chosen more often than the others. `None` when the test ends.
+    /// Waits briefly, and returns a handle to one of the running members, or `None` when the test ends. A member that
+    /// may have stale state, such as a deposed leader, is chosen more often than the others.
     pub async fn next(&mut self) -> Option<Group<M>> {
         loop {
             let pause = self.random.below(PAUSE_MAX.as_micros() as u64) + 1;
@@ -300,7 +301,7 @@ impl<M: BatchMachine> Client<M> {
         }
     }
 
-    /// A random number below `bound`, which follows from the seed.
+    /// Returns a random number below `bound`, derived from the seed.
     pub fn random(&mut self, bound: u64) -> u64 {
         self.random.below(bound)
     }

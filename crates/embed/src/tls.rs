@@ -9,11 +9,11 @@ use crate::batch::BatchMachine;
 use crate::builder::{Builder, ReadTls};
 use crate::error::StartError;
 
-/// The files for TLS between members, in PEM. Give them to [`Builder::tls`].
+/// The PEM files for mutual TLS (mTLS) between members. Pass this to [`Builder::tls`].
 ///
-/// Both sides of a connection show a certificate, and each must be from one of the authorities. A member's certificate must
-/// name the host at which the others reach it. The files are read again when they change, so certificates and authorities can
-/// be exchanged without a restart.
+/// Both sides of a connection present a certificate, which must be issued by one of the trusted certificate authorities
+/// (CAs). A member's certificate must name the host at which the other members reach it. The files are reloaded when
+/// they change, so certificates and CAs can be rotated without a restart.
 #[derive(Clone, Debug)]
 #[must_use]
 pub struct Tls {
@@ -24,7 +24,7 @@ pub struct Tls {
 }
 
 impl Tls {
-    /// This member's certificate and its private key, and the authorities that may issue those of members.
+    /// Takes this member's certificate, its private key, and the CAs that are trusted to issue member certificates.
     pub fn new(certificate: impl Into<PathBuf>, key: impl Into<PathBuf>, authorities: impl Into<PathBuf>) -> Tls {
         Tls {
             certificate: certificate.into(),
@@ -34,15 +34,16 @@ impl Tls {
         }
     }
 
-    /// Also talks to members without TLS, so this protects nothing yet. To turn TLS on in a running cluster, restart one member
-    /// after the other with this call, and then again without it.
+    /// Also allows connections without TLS, so this mode provides no protection. To enable TLS in a running cluster, do
+    /// a rolling restart with this call, and then another without it.
     pub fn allow_plaintext(self) -> Tls {
         Tls { allows_plaintext: true, ..self }
     }
 }
 
 impl<M: BatchMachine> Builder<M> {
-    /// Encrypts the connections between members, and lets in only those with a certificate. Needs the feature `tls`.
+    /// Encrypts the connections between members, and accepts only peers that present a certificate. Requires the `tls`
+    /// feature.
     pub fn tls(mut self, tls: Tls) -> Self {
         self.tls = Some(Arc::new(tls));
         self

@@ -13,17 +13,18 @@ const MESSAGE_BYTES: usize = 1 << 20;
 /// Receives what other members send. For a [`Transport`] it returns at once, and sends nothing.
 pub(crate) type Deliver = Arc<dyn Fn(Vec<Received>) + Send + Sync>;
 
-/// Carries messages between members, in place of the node's own TCP connections: for example over TLS, QUIC, or the
-/// RPC system that your program has already. Give it to [`Builder::transport`](crate::Builder::transport).
+/// Carries messages between members instead of the node's built-in TCP connections, for example over TLS, QUIC or your
+/// application's existing RPC system. Pass it to [`Builder::transport`](crate::Builder::transport).
 ///
-/// A message may get lost, but **must not arrive twice**: a forwarded command would then be executed twice. Messages to one
-/// member should keep their order. `examples/own_transport.rs` has a complete transport.
+/// A message may be lost, but **must not be delivered twice**, because a forwarded command would then be executed
+/// twice. Messages to the same member should be delivered in order. `examples/own_transport.rs` contains a complete
+/// transport.
 pub trait Transport: Send + Sync + 'static {
-    /// The node starts. Pass everything that arrives for it to `inbox`.
+    /// Called when the node starts. Pass all incoming messages for the node to `inbox`.
     fn start(&self, inbox: Inbox);
 
-    /// Sends a message. This must not block, so drop the message if too many are waiting. It holds what all groups have
-    /// to say to this member at the moment: usually less than 2 MiB, and more if a command is larger.
+    /// Sends a message. This must not block, so drop the message if too many are queued. A message batches the pending
+    /// traffic of all groups to that member. It is usually smaller than 2 MiB, unless it carries a larger command.
     fn send(&self, to: NodeId, message: Bytes);
 }
 
@@ -31,7 +32,7 @@ pub trait Transport: Send + Sync + 'static {
 #[derive(Clone)]
 pub struct Inbox(pub(crate) Deliver);
 
-/// A message is not as it was sent.
+/// A received message differs from what was sent.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("ignored a message from {from}: {reason}; the transport must deliver each message complete and unchanged")]
 pub struct BadMessage {
@@ -40,10 +41,10 @@ pub struct BadMessage {
 }
 
 impl Inbox {
-    /// A message has arrived. The node trusts `from`, so the transport must know who the sender is.
+    /// Delivers an incoming message. The node trusts `from`, so the transport must verify the sender's identity.
     ///
     /// # Errors
-    /// If the message is damaged or incomplete. Nothing of it is used then.
+    /// If the message is corrupt or incomplete. The whole message is then discarded.
     pub fn receive(&self, from: NodeId, message: Bytes) -> Result<(), BadMessage> {
         let bad = |reason: &dyn fmt::Display| BadMessage { from, reason: reason.to_string() };
         if from.0 == 0 {
@@ -59,13 +60,13 @@ impl Inbox {
         Ok(())
     }
 
-    /// A member can be reached, for the first time or again. Calling this is optional; it shortens some waits.
+    /// Reports that a member has connected or reconnected. Calling this is optional; it shortens some delays.
     pub fn connected(&self, member: NodeId) {
         self.0(vec![Received::Connected(member)]);
     }
 
-    /// A member has probably stopped, because its connection was closed. Calling this is optional; the groups that it
-    /// leads then elect other leaders at once, and not only after the election timeout.
+    /// Reports that a member's connection was closed, so the member has probably stopped. Calling this is optional; the
+    /// groups that the member leads then elect new leaders immediately instead of waiting for the election timeout.
     pub fn disconnected(&self, member: NodeId) {
         self.0(vec![Received::Suspect(member)]);
     }

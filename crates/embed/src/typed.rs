@@ -12,30 +12,32 @@ use crate::session::Session;
 /// The first bytes of a typed command. No text in UTF-8 begins like this.
 const MARKER: [u8; 2] = [0xff, b'T'];
 
-/// A command with a type. Needs the feature `serde`.
+/// A typed command. Requires the `serde` feature.
 ///
 /// # Changing the format in a running cluster
 ///
-/// The bytes have no names, only the order of fields and variants. So the only safe change of a type is a new variant at the end of
-/// an enum. For any other, keep the old type, write a new one with the next [`VERSION`](TypedCommand::VERSION), and convert in
-/// [`from_older`](TypedCommand::from_older). Either way, upgrade in two steps:
+/// The encoding contains no names, and relies on the order of fields and variants. The only safe change to a type is
+/// therefore to add a variant at the end of an enum. For any other change, keep the old type, define a new one with the
+/// next [`VERSION`](TypedCommand::VERSION), and convert in [`from_older`](TypedCommand::from_older). Either way,
+/// upgrade in two steps:
 ///
-/// 1. Install a program that executes the new commands, but still proposes the old ones, on all members.
-/// 2. Only then propose the new ones.
+/// 1. On all members, deploy a version that can execute the new commands but still proposes the old ones.
+/// 2. Only then start proposing the new commands.
 ///
-/// A member that meets a command from its future stops its replica and says so. It loses nothing, and goes on after its upgrade.
-/// Keep reading the old version until all members have made a [checkpoint](Group::checkpoint) after its last command.
+/// A member that encounters a command from a newer version stops its replica and reports the error. It loses no data,
+/// and resumes once it is upgraded. Keep supporting the old version until all members have written a
+/// [checkpoint](Group::checkpoint) after the last command of that version.
 pub trait TypedCommand: Serialize + DeserializeOwned {
-    /// The result. Old and new versions of a command must have the same.
+    /// The result type. It must be the same for all versions of a command.
     type Output: Serialize + DeserializeOwned;
 
     /// The version of this type's format.
     const VERSION: u16 = 1;
 
-    /// Reads a command of an older version.
+    /// Decodes a command from an older version.
     ///
     /// # Errors
-    /// If this program can no longer read it.
+    /// If the application no longer supports that version.
     fn from_older(older: Encoded<'_>) -> Result<Self, Failure> {
         Err(format!(
             "this application cannot read commands of version {}: implement TypedCommand::from_older",
@@ -44,10 +46,10 @@ pub trait TypedCommand: Serialize + DeserializeOwned {
         .into())
     }
 
-    /// The bytes of the command, for example for [`Group::propose_once`].
+    /// Encodes the command, for example for [`Group::propose_once`].
     ///
     /// # Errors
-    /// If they cannot be written, or not be read again. Such a command would stop all members.
+    /// If the command cannot be encoded, or cannot be decoded again. Such a command would stop all members.
     fn encode(&self) -> Result<Vec<u8>, Error> {
         let head = [MARKER, Self::VERSION.to_le_bytes()].concat();
         let bytes = postcard::to_extend(self, head).map_err(Failure::from);
@@ -60,10 +62,10 @@ pub trait TypedCommand: Serialize + DeserializeOwned {
         })
     }
 
-    /// Reads the result of such a command.
+    /// Decodes the result of a command of this type.
     ///
     /// # Errors
-    /// [`Error::Unknown`] if it is no `Output`. The command was executed, but nobody can say how.
+    /// [`Error::Unknown`] if the result is not a valid `Output`. The command was executed, but its outcome is unknown.
     fn decode_output(result: &[u8]) -> Result<Self::Output, Error> {
         whole(result).map_err(|error| {
             tracing::error!(%error, "the result of a command does not match its TypedCommand::Output type");
@@ -72,7 +74,7 @@ pub trait TypedCommand: Serialize + DeserializeOwned {
     }
 }
 
-/// A command of some version.
+/// An encoded command of any version.
 #[derive(Clone, Copy, Debug)]
 pub struct Encoded<'a> {
     version: u16,
@@ -80,16 +82,16 @@ pub struct Encoded<'a> {
 }
 
 impl Encoded<'_> {
-    /// The version with which it was proposed.
+    /// The version with which the command was proposed.
     #[must_use]
     pub fn version(&self) -> u16 {
         self.version
     }
 
-    /// Reads it as a `C`, which converts it if it is older.
+    /// Decodes the command as a `C`, converting it if it is from an older version.
     ///
     /// # Errors
-    /// If it is newer than `C`, or does not fit it.
+    /// If the command is newer than `C`, or does not match that type.
     pub fn decode<C: TypedCommand>(self) -> Result<C, Failure> {
         let newer = |what: &dyn std::fmt::Display| {
             format!("{what}: upgrade this member to a version of the application that can read the proposed type")
@@ -116,7 +118,7 @@ fn whole<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Failure> {
 }
 
 impl<'a> Command<'a> {
-    /// `None` if the command was proposed as plain bytes.
+    /// Returns the encoded typed command, or `None` if the command was proposed as plain bytes.
     #[must_use]
     pub fn typed(&self) -> Option<Encoded<'a>> {
         let (version, bytes) = self.bytes.strip_prefix(&MARKER)?.split_first_chunk()?;
@@ -128,18 +130,18 @@ impl Outcome {
     /// The outcome of a typed command.
     ///
     /// # Errors
-    /// If `output` cannot be written.
+    /// If `output` cannot be encoded.
     pub fn typed(output: &impl Serialize) -> Result<Outcome, Failure> {
         Ok(postcard::to_stdvec(output)?.into())
     }
 }
 
 impl Batch<'_> {
-    /// Like [`Batch::apply_each`], for typed commands. One that was proposed as plain bytes does nothing, on all members, and its
-    /// result is a text that says so.
+    /// Like [`Batch::apply_each`], for typed commands. A command that was proposed as plain bytes has no effect on any
+    /// member, and its result is a message that says so.
     ///
     /// # Errors
-    /// The first error of `apply`, or if this program cannot read a command.
+    /// The first error that `apply` returns. Also fails if the application cannot decode a command.
     pub fn apply_typed<C: TypedCommand>(
         self,
         mut apply: impl FnMut(C) -> Result<C::Output, Failure>,
@@ -155,7 +157,7 @@ impl<M: BatchMachine> Group<M> {
     /// [`Group::propose`] for a typed command.
     ///
     /// # Errors
-    /// As there.
+    /// Same as `propose`.
     pub async fn propose_typed<C: TypedCommand>(&self, command: C) -> Result<C::Output, Error> {
         C::decode_output(&self.propose(command.encode()?).await?)
     }
@@ -165,7 +167,7 @@ impl<M: BatchMachine> Session<M> {
     /// [`Session::propose`] for a typed command.
     ///
     /// # Errors
-    /// As there.
+    /// Same as `propose`.
     pub async fn propose_typed<C: TypedCommand>(&mut self, command: C) -> Result<C::Output, Error> {
         C::decode_output(&self.propose(command.encode()?).await?)
     }

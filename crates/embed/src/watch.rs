@@ -16,15 +16,16 @@ use crate::replica::{Members, Status};
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Report {
-    /// The leader, and how far this member is.
+    /// The leader, and this member's progress.
     pub status: Status,
     /// Voters and learners.
     pub members: Members,
-    /// On the leader: the other members. Empty on all others.
+    /// The other members, if this member is the leader; otherwise empty.
     pub followers: Vec<Follower>,
-    /// Why this replica has stopped: its state machine cannot go on, or it has lost data that no other member offers.
+    /// Why this replica has stopped: its state machine has failed, or it has lost data that no other member can
+    /// provide.
     pub failure: Option<String>,
-    /// Where the state here has begun to differ from that of another member. The leader knows this of each follower.
+    /// Where the local state began to differ from another member's. The leader detects this for every follower.
     pub divergence: Option<Divergence>,
 }
 
@@ -34,15 +35,15 @@ pub struct Report {
 pub struct Follower {
     /// The member.
     pub id: NodeId,
-    /// The last entry that it is known to have on disk. Its state machine may be further behind.
+    /// The last entry that the member is known to have on disk. Its state machine may be further behind.
     pub matched: Index,
-    /// How many committed entries it lacks.
+    /// The number of committed entries that the member lacks.
     pub lag: u64,
-    /// False if its connection has ended, or it has not answered for an election timeout.
+    /// False if the member's connection has closed, or the member has not responded for an election timeout.
     pub reachable: bool,
 }
 
-/// The changes of a group, one after the other. Made by [`Group::watch`].
+/// A stream of changes to a group. Created by [`Group::watch`].
 pub struct Watch<M: BatchMachine> {
     group: Group<M>,
     last: Option<Report>,
@@ -55,8 +56,9 @@ impl<M: BatchMachine> fmt::Debug for Watch<M> {
 }
 
 impl<M: BatchMachine> Watch<M> {
-    /// Returns the present report at the first call, and then waits for one that differs from the last, without a time limit.
-    /// Changes between two calls are merged, so a slow reader costs nothing. A new term shows that a leader may have been missed.
+    /// The first call returns the current report. Later calls wait, without a timeout, until the report changes.
+    /// Changes between two calls are coalesced, so a slow reader adds no overhead. A new term indicates that a leader
+    /// change may have been missed.
     ///
     /// # Errors
     /// If the node has stopped, or no longer has the group.
@@ -67,10 +69,11 @@ impl<M: BatchMachine> Watch<M> {
 }
 
 impl<M: BatchMachine> Group<M> {
-    /// Everything that this member knows about the group. This asks no other member, so it may be old.
+    /// Returns everything that this member knows about the group. No other member is contacted, so the result may be
+    /// stale.
     ///
     /// # Errors
-    /// If the node has stopped without a failure of this replica, or does not have the group.
+    /// If the node has stopped for a reason other than a failure of this replica, or does not have the group.
     pub async fn report(&self) -> Result<Report, Error> {
         self.until_created().await;
         let (context, replica) = (&*self.context, self.replica()?);
@@ -98,7 +101,8 @@ impl<M: BatchMachine> Group<M> {
         Ok(Report { status, members, followers: followers.collect(), failure, divergence })
     }
 
-    /// Waits until a report fulfils a condition, without a time limit, and returns it: `wait_until(|it| it.status.leads)`.
+    /// Waits, without a timeout, until a report satisfies a condition, and returns that report:
+    /// `wait_until(|it| it.status.leads)`.
     ///
     /// # Errors
     /// If the node stops, or no longer has the group.
@@ -122,7 +126,7 @@ impl<M: BatchMachine> Group<M> {
         }
     }
 
-    /// Follows the changes of the leader, the members, the followers and the progress.
+    /// Watches for changes to the leader, the membership, the followers and the replication progress.
     #[must_use]
     pub fn watch(&self) -> Watch<M> {
         Watch { group: self.clone(), last: None }

@@ -49,21 +49,21 @@ type Sender = Box<dyn FnMut(NodeId, Vec<Frame>) + Send>;
 impl<M: BatchMachine> Builder<M> {
     /// Opens the data and starts the node. Must be called in a tokio runtime.
     ///
-    /// `machine` makes a new, empty state machine for a group. It is called at the start for each group, and again when
-    /// a damaged state is replaced or a snapshot arrives from another member.
+    /// `machine` creates a new, empty state machine for a group. It is called for each group at startup, and again when
+    /// a corrupt state is replaced or a snapshot arrives from another member.
     ///
     /// # Errors
-    /// If the settings, the data or the operating system do not allow it. The text says what is wrong, where, and what
-    /// to do.
+    /// If the settings are invalid, the data is unusable, or an operating system call fails. The message says what is
+    /// wrong, where, and what to do.
     pub async fn start(self, machine: impl Fn(GroupId) -> M + Send + Sync + 'static) -> Result<Node<M>, StartError> {
         self.open(move |place| Ok(machine(place.group()))).await
     }
 
-    /// Like [`Builder::start`], for a state machine that can fail to open, or is [durable](BatchMachine::DURABLE). That one opens
-    /// what it finds in [`Place::dir`].
+    /// Like [`Builder::start`], for a state machine that can fail to open or is [durable](BatchMachine::DURABLE). A
+    /// durable state machine opens its existing files in [`Place::dir`].
     ///
     /// # Errors
-    /// As [`Builder::start`], and [`StartError::Machine`] with an error of `machine`.
+    /// Same as [`Builder::start`], plus [`StartError::Machine`] if `machine` returns an error.
     pub async fn open(
         self,
         machine: impl Fn(&Place<'_>) -> Result<M, Failure> + Send + Sync + 'static,
@@ -108,12 +108,12 @@ impl<M: BatchMachine> Builder<M> {
         Ok(node)
     }
 
-    /// Says for each group what the data of this stopped node has, and so what may be lost if it
-    /// [goes on alone](Builder::force_new_cluster). Of several nodes that are left, choose the one with the highest
-    /// [`Holding::last`]. This reads the data as a start does, but talks to nobody.
+    /// Reports what this stopped node's data contains for each group, and therefore what may be lost if you
+    /// [force a new cluster](Builder::force_new_cluster) from it. If several nodes survive, choose the one with the
+    /// highest [`Holding::last`]. This reads the data in the same way as a normal startup, but contacts no other node.
     ///
     /// # Errors
-    /// As [`Builder::start`], and if the directory has no data.
+    /// Same as [`Builder::start`]. Also fails if the directory contains no data.
     pub async fn inspect(
         self,
         machine: impl Fn(GroupId) -> M + Send + Sync + 'static,
@@ -121,10 +121,10 @@ impl<M: BatchMachine> Builder<M> {
         self.inspect_with(move |place| Ok(machine(place.group()))).await
     }
 
-    /// [`Builder::inspect`], with the function that [`Builder::open`] takes.
+    /// Like [`Builder::inspect`], but takes the same function as [`Builder::open`].
     ///
     /// # Errors
-    /// As there.
+    /// Same as `inspect`.
     pub async fn inspect_with(
         self,
         machine: impl Fn(&Place<'_>) -> Result<M, Failure> + Send + Sync + 'static,
