@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 /// The crates whose messages a member logs, or the doctor reports.
-const SPEAKERS: [&str; 17] = [
+const SPEAKERS: [&str; 19] = [
     "backups",
+    "checksummed-file",
     "cli",
     "engine",
     "etcd-client",
@@ -17,6 +18,7 @@ const SPEAKERS: [&str; 17] = [
     "kv",
     "log",
     "raft",
+    "rpc-server",
     "server",
     "store",
     "tls",

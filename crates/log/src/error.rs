@@ -142,7 +142,7 @@ pub enum Damage {
     #[error("the header specifies unknown format {0}")]
     UnknownFormat(u32),
     /// The header's checksum is correct, but its numbers are impossible.
-    #[error("the header contains invalid values: segment {number}, first batch {first_sequence}, {length} bytes")]
+    #[error("the header contains invalid numbers: segment {number}, first batch {first_sequence}, {length} bytes")]
     Impossible {
         /// Number of the segment.
         number: u64,

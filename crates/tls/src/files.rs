@@ -104,7 +104,7 @@ pub(crate) fn identity(
                 }
                 Ok(_) => {
                     problem = format!(
-                        "the private key does not match the certificate in {} (--{cert_flag})",
+                        "the certificate in {} (--{cert_flag}) does not match the private key",
                         cert_file.display()
                     )
                 }

@@ -233,7 +233,7 @@ fn files_that_cannot_be_used_are_explained() {
         Connector::for_command_line(files).unwrap_err().to_string()
     };
     let cases = [
-        ("server.crt", "client.key", "--key: ", "does not match the certificate"),
+        ("server.crt", "client.key", "--key: ", "does not match the private key"),
         ("server.crt", "locked.key", "--key: ", "password"),
         ("short.crt", "short.key", "--key: ", "RSA key has 1024 bits"),
         ("server.crt", "coin.key", "--key: ", "P-256"),

@@ -43,7 +43,7 @@ pub enum FrameError {
         offset: usize,
     },
     /// A field has an impossible value.
-    #[error("invalid value {value} for {what} at offset {offset}")]
+    #[error("{what} at offset {offset} cannot be {value}")]
     Invalid {
         /// The field.
         what: &'static str,

@@ -24,7 +24,7 @@ export function refusalOf(message) {
 }
 
 /**
- * Reads one of the errors in the status of a member, as crates/etcd-client/src/messages.rs does. Those that etcd does not
+ * Reads one of the errors in the status of a member, as crates/etcd-health/src/messages.rs does. Those that etcd does not
  * have also give a warning for the member's card.
  *
  * @param {string} text

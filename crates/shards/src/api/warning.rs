@@ -132,8 +132,8 @@ impl Warning {
             Warning::Claimed { store, cluster, expected, .. } => format!(
                 "To keep cluster {cluster}: stop store {store}, move its data directory aside, run `kontiki ranges \
                  drain {expected}` against that cluster, and start the store with --join. To keep this cluster: \
-                 stop the other cluster's stores, drain and remove store {expected} from the other cluster, or give \
-                 store {store} different addresses."
+                 either stop the other cluster's stores, or drain and remove store {expected} from the other cluster, \
+                 or give store {store} different addresses."
             ),
             Warning::Replaced { store, .. } => format!(
                 "If the data directory of store {store} still exists, start the store with that directory. \

@@ -75,7 +75,7 @@ async fn a_forced_range_waits_for_the_rest_of_its_recovery_even_after_a_restart(
     // The step does nothing until the store has created its replica.
     until("a late order leaves the new replica alone", async || {
         let late = cluster.stores.store(other).rescue(Step::Discard(range.descriptor.id)).await;
-        late.is_err_and(|error| error.to_string().contains("has changed"))
+        late.is_err_and(|error| error.to_string().contains("changed during the"))
     })
     .await;
 }

@@ -32,7 +32,7 @@ impl StoreMachine {
         let (state, majority, minority) = if conflict.isolated {
             ("This member has stopped serving requests", "the other members'", "this member")
         } else {
-            ("This member keeps serving requests without the diverged member", "this", "the diverged member")
+            ("This member keeps serving requests without the diverged member", "this side's", "the diverged member")
         };
         let has_forked = conflict.isolated && conflict.members.values().any(|why| matches!(why, Divergence::Fork(_)));
         let undo = if has_forked {
@@ -44,8 +44,8 @@ impl StoreMachine {
         format!(
             "{HISTORY_CONFLICT}: split brain: this member has diverged from {others}: {why}. {state}, and both sides \
              keep their data. To continue with {majority} data, move the data directory of {minority} aside, then \
-             remove that member from the cluster and add it again. To continue with the data of {minority}, stop all \
-             members, start that member once with --force-new-cluster, and add the others with empty data \
+             remove {minority} from the cluster and add it again. To continue with the data of {minority}, stop all \
+             members, start {minority} once with --force-new-cluster, and add the others with empty data \
              directories{undo}"
         )
     }

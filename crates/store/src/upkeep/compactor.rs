@@ -79,7 +79,7 @@ pub(crate) fn run(store: &Store, auto: AutoCompaction) -> impl Future<Output = (
             if let Some(revision) = due {
                 match store.compact(revision, false).await {
                     Ok(_) => {
-                        tracing::info!(revision, "compacted the key history according to --auto-compaction-retention")
+                        tracing::info!(revision, "compacted the history according to --auto-compaction-retention")
                     }
                     Err(StoreError::Operation(OperationError::Compacted)) => {}
                     Err(error) => {
