@@ -236,6 +236,7 @@ impl<S: StateMachine> Engine<S> {
         self.take_orders()?;
         self.check_disk(now)?;
         self.shared.room.observe(self.shared.log.space());
+        self.repair_unmovable_entries()?;
         self.continue_repairs(outbox)?;
         self.start_elections()?;
         let touched = std::mem::take(&mut self.touched);

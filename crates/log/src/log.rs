@@ -20,6 +20,7 @@ use kontiki_world::NumberHashing;
 
 use crate::error::LogError;
 use crate::finding::Finding;
+use crate::gaps::Gap;
 use crate::group::{EntryStorage, GroupLog};
 use crate::read::ahead::ReadAhead;
 use crate::read::recent::Recent;
@@ -62,6 +63,8 @@ pub struct Log {
     pub(crate) spares: VecDeque<SegmentNames>,
     pub(crate) reserve: Reserve,
     erasure: erase::Erasure,
+    /// See [`Log::take_losses`].
+    unreported_losses: Vec<(GroupId, Gap)>,
     pub(crate) scrub: Cursor,
     pub(crate) ahead: ReadAhead,
     pub(crate) recent: Recent,
@@ -97,6 +100,7 @@ impl Log {
             spares: VecDeque::new(),
             reserve: Reserve::default(),
             erasure: erase::Erasure::default(),
+            unreported_losses: Vec::new(),
             scrub: Cursor::default(),
             ahead: ReadAhead::default(),
             recent: Recent::default(),

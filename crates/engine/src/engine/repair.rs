@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use kontiki_log::Gap;
 use kontiki_raft::{ChangeRefusal, GroupId, NodeId, Ticket};
 use kontiki_transport::Frame;
 
@@ -270,6 +271,28 @@ impl<S: StateMachine> Engine<S> {
         }
     }
 
+    /// Repairs the entries that the log could not move to a new segment. Nobody else may ever read them in an idle group.
+    pub(super) fn repair_unmovable_entries(&mut self) -> Result<(), EngineError> {
+        for (id, gap) in self.shared.log.take_losses() {
+            tracing::warn!(
+                group = id.0,
+                first = %gap.first,
+                last = %gap.last,
+                "found corrupt log entries while moving them to a new segment"
+            );
+            self.entries_are_lost(id, gap)?;
+        }
+        Ok(())
+    }
+
+    /// Drops lost entries if a checkpoint covers them, and otherwise begins the repair of their replica.
+    fn entries_are_lost(&mut self, id: GroupId, gap: Gap) -> Result<(), EngineError> {
+        if self.call(id, Group::drop_lost_entries)? == Some(true) {
+            return Ok(());
+        }
+        self.handle_corruption(id, Corruption::Entries(gap.first, gap.last))
+    }
+
     /// A part of the scrub has ended.
     pub(super) fn scrubbed(&mut self, done: Scrubbed, took: Duration) -> Result<(), EngineError> {
         let total = self.shared.log.disk_bytes();
@@ -283,10 +306,7 @@ impl<S: StateMachine> Engine<S> {
                         last = %gap.last,
                         "the background scrub found corrupt or missing log entries"
                     );
-                    if self.call(id, Group::drop_lost_entries)? == Some(true) {
-                        continue;
-                    }
-                    self.handle_corruption(id, Corruption::Entries(gap.first, gap.last))?;
+                    self.entries_are_lost(id, gap)?;
                 }
                 Ok(())
             }

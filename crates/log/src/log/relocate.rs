@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use kontiki_raft::{GroupId, Index};
 
-use crate::error::LogError;
+use crate::error::{Damage, LogError};
 use crate::gaps::Gap;
 use crate::group::GroupLog;
 use crate::group::extent::Extent;
@@ -42,6 +42,12 @@ impl Log {
                 return;
             }
         }
+    }
+
+    /// The corrupt entries that [`Log::start_write`] has found while it moved entries to a new segment. They have become
+    /// gaps, so [`Log::finish_scrub`] does not report them. Their segment stays until they are repaired or compacted.
+    pub fn take_losses(&mut self) -> Vec<(GroupId, Gap)> {
+        std::mem::take(&mut self.unreported_losses)
     }
 
     /// Writes the entries of a group in old segments again, so that it no longer keeps these. This is done only if the
@@ -95,7 +101,10 @@ impl Log {
                     self.replace(group, entries);
                 }
                 // The entry and its segment remain until it is repaired.
-                Err(LogError::Lost { first, last, .. }) => {
+                Err(LogError::Lost { first, last, damage, .. }) => {
+                    if !matches!(damage, Damage::Known { .. }) {
+                        self.unreported_losses.push((group, Gap { first, last }));
+                    }
                     self.lose(group, first, last);
                     next = last.next();
                 }
