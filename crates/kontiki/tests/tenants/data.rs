@@ -67,6 +67,20 @@ async fn a_snapshot_becomes_a_tenant_with_its_history() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_tenant_that_is_restored_while_a_member_is_down_survives_the_loss_of_another() {
+    let mut site = Site::start(3, &[]).await;
+    site.told("tenant create other");
+    site.told("ctl put key value");
+    let endpoint = format!("--endpoints={}", site.cluster.client_url(0));
+    told(site.cluster.directory(), &["snapshot", "save", &endpoint, "default.db"]);
+    site.cluster.kill(2);
+    site.insists("tenant restore copy --replace --snapshot default.db");
+    site.cluster.kill(1);
+    site.cluster.start_member(2).await;
+    assert_eq!(site.get("copy", "key"), "value");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn scheduled_backups_restore_one_tenant() {
     let place = tempfile::tempdir().unwrap();
     let place = place.path().display();

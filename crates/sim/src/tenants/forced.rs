@@ -21,7 +21,10 @@ pub fn force(cluster: &mut Cluster<Tenants>) -> Result<bool, Violation> {
         let world = cluster.subject().world();
         let Some(resident) = world.residents.get(id) else { return false };
         // A restored tenant begins at one member, and is lost with it until it has been copied.
-        let has_copy = |tenant: u64| resident.host.replica(tenant).configuration.is_voter(*id);
+        let has_copy = |tenant: u64| {
+            let members = resident.host.replica(tenant).configuration;
+            members.is_voter(*id) && members.attributes(*id).incarnation.is_some()
+        };
         resident.host.records().iter().all(|record| has_copy(record.id)) && resident.host.has_fences()
     };
     let Some(survivor) = (1..=cluster.plan().founders).map(NodeId).find(is_fit) else { return Ok(false) };

@@ -15,7 +15,7 @@ use kontiki_world::before;
 use super::error::TenantError;
 use super::host::Host;
 use super::slot::Slot;
-use crate::catalog::Key;
+use crate::catalog::{Key, State};
 use crate::data_dir::Identity;
 use crate::link::lock;
 use crate::mailbox::Request;
@@ -38,6 +38,16 @@ pub struct Roster {
 }
 
 impl Roster {
+    /// Makes all other voters of the cluster voters of a group that is being restored, in one step. If they were promoted as they
+    /// catch up, a slow member would leave the tenant with two voters, and the loss of either would end its quorum for ever.
+    fn restored_voters(&self, group: &Configuration, leaving: &BTreeSet<u64>) -> Vec<MemberChange> {
+        if group.members().len() > 1 {
+            return Vec::new();
+        }
+        let is_missing = |id: &&NodeId| !group.is_member(**id) && !leaving.contains(&id.0);
+        self.configuration.voters.iter().filter(is_missing).copied().map(MemberChange::AddVoter).collect()
+    }
+
     /// The next change of a group's members, if one is needed. A stale roster does no harm: it only repeats a change later.
     fn next_change(&self, group: &Configuration, leaving: &BTreeSet<u64>) -> Option<MemberChange> {
         let cluster = &self.configuration;
@@ -101,6 +111,14 @@ impl Host {
             if let Some(to) = promoted.filter(|_| slot.id.is_multiple_of(group.voters.len() as u64)) {
                 self.orders.hand_over(GroupId(slot.id), to);
                 has_asked = true;
+            }
+            let is_restoring = self.record(slot.id).is_some_and(|it| matches!(it.state, State::Restoring { .. }));
+            let voters = if is_restoring { roster.restored_voters(&group, leaving) } else { Vec::new() };
+            if !voters.is_empty() {
+                slot.post(Request::ChangeMembership { id: 0, changes: voters });
+                left.push(slot.id);
+                has_asked = true;
+                continue;
             }
             let is_copying =
                 group.learners.iter().any(|id| group.attributes(*id).promote && !roster.removed.contains(&id.0));
