@@ -32,11 +32,12 @@ pub fn text(plain: &str) -> String {
     out
 }
 
-/// A flag must be code, because smart punctuation would turn its two hyphens into a dash.
+/// A flag must be code, because smart punctuation would turn its two hyphens into a dash. So must a sample URL, which
+/// would become a link.
 fn word(plain: &str) -> String {
     let rest = plain.trim_start_matches(['(', '"', '\'']);
     let name = rest.trim_end_matches(['.', ',', ';', ':', ')', '"', '\'']);
-    if !name.starts_with("--") && !name.contains('_') {
+    if !name.starts_with("--") && !name.contains('_') && !name.contains("://") {
         return escape(plain);
     }
     let before = &plain[..plain.len() - rest.len()];
