@@ -3,7 +3,7 @@
 // Each entry of a list must be among the first three results. `a|b` accepts either page. If a term fails, use it in
 // the page's title or in a heading: the search ranks headings above body text, and short headings above long ones.
 export const SEARCH_TERMS = {
-  "disaster recovery": ["etcd/restore|sharded/restore|concepts/backups"],
+  "disaster recovery": ["etcd/runbooks", "sharded/runbooks"],
   "point-in-time recovery": ["etcd/restore|sharded/restore"],
   "PITR": ["etcd/restore|sharded/restore"],
   "quorum loss": ["etcd/runbooks/quorum-lost", "sharded/runbooks/quorum-lost"],
