@@ -27,7 +27,7 @@ use super::probe;
 use super::secure::{ClientTls, TlsChoice};
 use super::settings::Settings;
 use super::trouble::describe;
-use super::trouble::{Cause, Trouble, advice, is_broken, mismatch, status_hint};
+use super::trouble::{Cause, Trouble, advice, is_broken, mismatch, status_hint, timeout_hint};
 use crate::http;
 
 /// Pause before a failed attempt is repeated.
@@ -136,7 +136,7 @@ impl Context {
                 self.settings.command_timeout,
                 self.settings.names.limit("command-timeout")
             ))
-            .advising(Some(status_hint(self.settings.names)))
+            .advising(Some(timeout_hint(self.settings.names)))
         })
     }
 

@@ -10,6 +10,13 @@ use super::dial::Address;
 use super::messages::Refusal;
 use super::names::Names;
 
+const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
+const NO_SPACE_HINT: &str = "The storage quota is exceeded or a disk is full. Free up space, then run `kontiki ctl \
+                             alarm disarm`. Runbook: docs/etcd/runbooks/disk-full.md";
+
+/// Begins the errors for timeouts in the server.
+const TIMED_OUT: &str = "etcdserver: request timed out";
+
 /// The text of a failed call: the server's message or, if the connection failed, what happened to it.
 pub fn describe(status: &tonic::Status, endpoint: &str) -> String {
     let Some(mut cause) = std::error::Error::source(status) else {
@@ -33,11 +40,22 @@ pub fn status_hint(names: Names) -> String {
     format!("To check the health of the members and the quorum, run `kontiki ctl status` {cluster}.")
 }
 
+/// What to do after a request was sent, but has timed out.
+pub(crate) fn timeout_hint(names: Names) -> String {
+    format!("If the request was a write, it may still take effect. {}", status_hint(names))
+}
+
 /// What to do after a call has failed with this status, if the status itself does not say it.
 pub(crate) fn advice_for(status: &Status, names: Names) -> Option<String> {
+    if names == Names::Ctl && status.message() == NO_SPACE {
+        return Some(NO_SPACE_HINT.to_owned());
+    }
+    if status.code() == Code::DeadlineExceeded || status.message().starts_with(TIMED_OUT) {
+        return Some(timeout_hint(names));
+    }
     let specific = Refusal::of(status).and_then(|refusal| advice(refusal, names));
-    // etcd reports its own timeouts, and a missing leader, as `Unavailable`.
-    let is_unavailable = matches!(status.code(), Code::DeadlineExceeded | Code::Unavailable);
+    // etcd reports a missing leader as `Unavailable`.
+    let is_unavailable = status.code() == Code::Unavailable;
     specific.or_else(|| is_unavailable.then(|| status_hint(names)))
 }
 
@@ -86,6 +104,8 @@ mod tests {
         ] {
             assert!(advice_for(&status, Names::Ctl).unwrap().contains("`kontiki ctl status`"), "{status}");
             assert!(advice_for(&status, Names::Source).unwrap().ends_with("given by --from."), "{status}");
+            let warns = advice_for(&status, Names::Ctl).unwrap().contains("may still take effect");
+            assert_eq!(warns, status.message() != "etcdserver: no leader", "{status}");
         }
         let unhealthy = Status::unavailable("etcdserver: unhealthy cluster");
         assert_eq!(advice_for(&unhealthy, Names::Ctl), advice(Refusal::UnhealthyCluster, Names::Ctl));

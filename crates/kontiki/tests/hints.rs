@@ -100,6 +100,7 @@ async fn a_timeout_keeps_the_line_of_etcdctl_and_points_to_the_status() {
         let (error, hint) = err.split_once('\n').unwrap();
         assert!(error.starts_with("Error: context deadline exceeded"), "{err}");
         assert!(hint.contains("`kontiki ctl status`"), "{err}");
+        assert!(hint.contains("may still take effect"), "{err}");
     }
     let err = health.unwrap_err();
     assert!(err.contains("Error: unhealthy cluster\n") && err.contains("`kontiki ctl status`"), "{err}");

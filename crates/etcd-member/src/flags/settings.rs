@@ -8,7 +8,7 @@ use kontiki_cli::{ConfigError, value_error};
 use super::error::FlagError;
 use super::flag::{Effect, Flag, Kind};
 use super::lookup::{all, find};
-use super::value::{Value, bool_of};
+use super::value::{Value, bool_of, with_unit};
 use super::{file, table};
 
 /// Where a value came from.
@@ -61,7 +61,10 @@ impl Settings {
                 self.warn(format!("{origin} has no effect: {why}"));
                 Ok(())
             }
-            (Err(expected), _) => Err(FlagError::Value { origin: origin.to_owned(), text: text.to_owned(), expected }),
+            (Err(expected), _) => {
+                let expected = with_unit(flag, expected);
+                Err(FlagError::Value { origin: origin.to_owned(), text: text.to_owned(), expected })
+            }
         }
     }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kontiki_cli::goflags::duration_of;
 
-use super::Kind;
+use super::{Flag, Kind};
 
 /// The value of a flag.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,6 +37,15 @@ impl Value {
                 text.split(',').map(str::trim).filter(|part| !part.is_empty()).map(str::to_owned).collect(),
             )),
         }
+    }
+}
+
+/// Adds the unit to an error of [`Value::read`], if the flag takes a size.
+pub fn with_unit(flag: &Flag, expected: String) -> String {
+    if flag.name.ends_with("-bytes") {
+        format!("{expected} (a number of bytes, without a unit: 1 GiB is 1073741824)")
+    } else {
+        expected
     }
 }
 

@@ -11,8 +11,8 @@ use kontiki_backups::time;
 use kontiki_cli::Failure;
 use kontiki_cli::output::print_text;
 use kontiki_cli::progress::Progress;
-use kontiki_etcd_recovery::lineages::Lineage;
-use kontiki_etcd_recovery::plan::{Chain, Target, plan};
+use kontiki_etcd_recovery::lineages::{Lineage, lineages};
+use kontiki_etcd_recovery::plan::{Chain, Target, plan, ranges};
 use kontiki_etcd_recovery::replay::Changes;
 use kontiki_etcd_recovery::repository::{Backup, Repository, SNAPSHOT};
 use kontiki_etcd_recovery::segment::{self, Record};
@@ -22,7 +22,7 @@ use kontiki_store::{SnapshotError, SnapshotFile, restore_and_replay};
 use kontiki_world::data_dir::directory_of;
 
 use super::location::Location;
-use super::source::Source;
+use super::source::{Source, mention_other_tenants};
 use crate::new_member::{MemberFlags, report};
 
 /// The flags of `backup restore`.
@@ -67,9 +67,9 @@ impl RestoreArgs {
             let lines: String =
                 found.iter().map(|found| format!("\n  --cluster {}\n      {}", found.id, summary(found))).collect();
             return Err(Failure::arguments(format!(
-                "the destination contains backups of several clusters or cluster lineages. A new lineage starts \
-                 whenever a cluster is bootstrapped with empty disks, restored, or rolled back to an earlier state, \
-                 so the newest lineage may not be the one you want. Choose one:{lines}"
+                "the destination contains backups of several clusters or cluster lineages. Every bootstrap, \
+                 restore or forced recovery starts a new lineage, as does a rollback of the data directories, so the \
+                 newest lineage may not be the one you want. Choose one:{lines}"
             )));
         }
         Ok(found.remove(0))
@@ -151,6 +151,17 @@ fn restore(args: &RestoreArgs, location: &Location, member: &MemberFlags) -> Res
         None => Failure::error(error.to_string()),
     })?;
     let mut text = report(&restored, &options) + &changes.describe();
+    if let Target::Time(moment) = target
+        && moment > chain.until()
+        && let Some(other) = other_lineage_at(location, &found, moment)
+    {
+        let _ = writeln!(
+            text,
+            "WARNING: the restored lineage ends at {}, before the requested time. Another lineage covers that time. \
+             To use that lineage, restore again into an empty data directory with --cluster {other}",
+            time::show(chain.until())
+        );
+    }
     if options.initial_cluster.len() > 1 {
         let (name, revision) = (chain.base.name, changes.revision);
         let index = changes.same_index.map(|index| format!(" --log-index {index}")).unwrap_or_default();
@@ -160,8 +171,18 @@ fn restore(args: &RestoreArgs, location: &Location, member: &MemberFlags) -> Res
         );
     }
     // The restore is complete, so a failure to look for tenants must not undo it.
-    drop(args.source.mention_tenants(location));
+    drop(mention_other_tenants(location));
     print_text(&text)
+}
+
+/// The ID of another lineage that can be restored to `moment`. Errors are ignored, because the restore is complete.
+fn other_lineage_at(location: &Location, chosen: &Lineage, moment: u64) -> Option<String> {
+    let destination = location.open(&location.address).ok()?;
+    let all = lineages(&destination, None).ok()?;
+    let covers = |range: &Chain| (range.base.name.time..=range.until()).contains(&moment);
+    let mut others = all.into_iter().filter(|other| other.id != chosen.id);
+    let other = others.find(|other| ranges(&other.backups.good, &other.segments).iter().any(covers))?;
+    Some(other.id)
 }
 
 /// Why a backup's snapshot could not be opened.

@@ -85,16 +85,9 @@ impl Source {
             .collect())
     }
 
-    /// Says that the destination has more than a command has looked at.
+    /// Says that the destination has more than a command has looked at, unless a cluster was chosen.
     pub fn mention_tenants(&self, location: &Location) -> Result<(), Failure> {
-        let (count, destination) = (self.tenants(location)?.len(), location.address.trim_end_matches('/'));
-        if count > 0 {
-            eprintln!(
-                "This command covered only the default tenant. For the other tenants ({count}), use --from \
-                 {destination}/tenants/NAME, `kontiki backup verify --all` or `kontiki tenant restore`"
-            );
-        }
-        Ok(())
+        if self.cluster.is_some() { Ok(()) } else { mention_other_tenants(location) }
     }
 
     /// The lineages that have a good backup, or the named one. There is at least one.
@@ -112,4 +105,18 @@ impl Source {
         }
         Ok(found)
     }
+}
+
+/// Says that a command has covered only the default tenant, if the destination has backups of other tenants.
+pub fn mention_other_tenants(location: &Location) -> Result<(), Failure> {
+    let listing = location.open(&location.address)?.list(&tenants::directory("")).map_err(Failure::caused_by)?;
+    let count = listing.directories.len();
+    let destination = location.address.trim_end_matches('/');
+    if count > 0 {
+        eprintln!(
+            "This command covered only the default tenant. For the other tenants ({count}), use --from \
+             {destination}/tenants/NAME, `kontiki backup verify --all` or `kontiki tenant restore`"
+        );
+    }
+    Ok(())
 }

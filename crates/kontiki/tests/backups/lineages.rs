@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use serde_json::Value;
 
 use super::{Folder, OFTEN, files_in, has, put, state, until};
-use crate::support::Cluster;
+use crate::support::{Cluster, run};
 
 /// With these flags, a backup expires within seconds.
 const HASTY: [&str; 2] = ["--backup-interval=1s", "--backup-retention=1s"];
@@ -98,6 +98,19 @@ async fn a_start_with_an_empty_disk_neither_hides_nor_removes_the_backups_before
         has(question.split_once(&empty).unwrap().1.lines().nth(1).unwrap(), "revisions 1 to 1, keys at the end: 0");
     }
     assert_eq!(folder.keys_of(&full).await, keys);
+
+    // Only the later lineage covers this time, and the destination has a directory for another tenant.
+    let later = folder.histories().into_iter().find(|history| history["id"] == empty.as_str()).unwrap();
+    let time = later["restorable"][0]["from_time"].as_str().unwrap();
+    std::fs::create_dir_all(folder.path.join("tenants/shop")).unwrap();
+    let from = folder.path.to_str().unwrap();
+    let words = ["backup", "restore", "--from", from, "--cluster", full.as_str(), "--time", time, "--data-dir=late"];
+    let (status, out, error) = run(folder.directory.path(), &words);
+    assert!(status.success(), "{error}");
+    has(&out, "WARNING: the restored lineage ends at");
+    has(&out, &format!("--cluster {empty}"));
+    has(&error, "only the default tenant");
+
     let own = Folder { directory: tempfile::tempdir().unwrap(), path: folder.path.join(&full) };
     has(&own.command("restore", &[]).unwrap(), "at revision 4 ");
 }

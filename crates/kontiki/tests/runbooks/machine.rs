@@ -24,7 +24,8 @@ fn fill(drill: &Drill, page: &Section) {
     std::fs::write(drill.shell.home.join("large"), vec![b'x'; 400_000]).unwrap();
     let words = page.quotes("database space exceeded");
     // The write that finds the disk full has no response.
-    drill.shell.until("kontiki ctl put large --command-timeout 1s < large", |_, printed| printed.contains(words));
+    let is_refused = |printed: &str| printed.contains(words) && printed.contains("docs/etcd/runbooks/disk-full.md");
+    drill.shell.until("kontiki ctl put large --command-timeout 1s < large", |_, printed| is_refused(printed));
 }
 
 #[test]

@@ -7,7 +7,7 @@ use std::time::Duration;
 use kontiki_cli::settings::yaml::{Entry, Node};
 
 use super::super::tidy::tidy;
-use super::super::value::{Value, integer_of};
+use super::super::value::{Value, integer_of, with_unit};
 
 use super::super::{Flag, Kind};
 
@@ -37,7 +37,7 @@ pub fn value_of(flag: &Flag, node: Node) -> Result<Found, String> {
     {
         return nanoseconds_of(nanoseconds);
     }
-    let value = Value::read(flag.kind, &tidied.text)?;
+    let value = Value::read(flag.kind, &tidied.text).map_err(|expected| with_unit(flag, expected))?;
     Ok(Found { value: Some(value), remark: tidied.remark })
 }
 
