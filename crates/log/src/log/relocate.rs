@@ -100,6 +100,8 @@ impl Log {
                     }
                     self.replace(group, entries);
                 }
+                // An earlier row of the same batch is corrupt, and these entries cannot be read without it.
+                Err(LogError::Lost { last, .. }) if last < next => return,
                 // The entry and its segment remain until it is repaired.
                 Err(LogError::Lost { first, last, damage, .. }) => {
                     if !matches!(damage, Damage::Known { .. }) {
