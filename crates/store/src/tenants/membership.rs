@@ -15,7 +15,7 @@ use kontiki_world::before;
 use super::error::TenantError;
 use super::host::Host;
 use super::slot::Slot;
-use crate::catalog::{Key, State};
+use crate::catalog::Key;
 use crate::data_dir::Identity;
 use crate::link::lock;
 use crate::mailbox::Request;
@@ -112,8 +112,7 @@ impl Host {
                 self.orders.hand_over(GroupId(slot.id), to);
                 has_asked = true;
             }
-            let is_restoring = self.record(slot.id).is_some_and(|it| matches!(it.state, State::Restoring { .. }));
-            let voters = if is_restoring { roster.restored_voters(&group, leaving) } else { Vec::new() };
+            let voters = if self.is_restoring(slot.id) { roster.restored_voters(&group, leaving) } else { Vec::new() };
             if !voters.is_empty() {
                 slot.post(Request::ChangeMembership { id: 0, changes: voters });
                 left.push(slot.id);
@@ -157,10 +156,16 @@ impl Host {
         let removed = self.roster.borrow().removed.clone();
         let stays = |id: &&NodeId| id.0 != member && !removed.contains(&id.0) && is_connected(id.0);
         let needs_it = |slot: &&Arc<Slot>| {
-            let voters = &Arc::clone(&slot.shared().replica.configuration).voters;
-            2 * voters.iter().filter(stays).count() <= voters.len()
+            let applied = Arc::clone(&slot.shared().replica.configuration);
+            // A restore needs its new voters as soon as it has proposed them, long before that change is applied.
+            let is_adding = self.is_restoring(slot.id) && (applied.is_joint() || !applied.is_voter(NodeId(member)));
+            is_adding || 2 * applied.voters.iter().filter(stays).count() <= applied.voters.len()
         };
-        let dependent = || Vec::from_iter(self.slots().values().filter(needs_it).map(|slot| slot.id));
+        let dependent = || {
+            // The catalog must not be locked under the lock of the slots.
+            let slots: Vec<Arc<Slot>> = self.slots().values().cloned().collect();
+            Vec::from_iter(slots.iter().filter(needs_it).map(|slot| slot.id))
+        };
         let deadline = self.site.now() + self.site.template.request_timeout / 2;
         self.catch_up().await?;
         if !dependent().is_empty() && is_connected(member) {

@@ -49,8 +49,11 @@ impl Drop for UnfinishedRestore {
 impl Host {
     /// Whether a tenant is being restored and has no leader, as after the loss of the member that had its snapshot.
     pub(super) fn is_stalled_restore(&self, id: u64) -> bool {
-        let is_restoring = self.record(id).is_some_and(|record| matches!(record.state, State::Restoring { .. }));
-        is_restoring && self.replica(id).leader.is_none()
+        self.is_restoring(id) && self.replica(id).leader.is_none()
+    }
+
+    pub(super) fn is_restoring(&self, id: u64) -> bool {
+        self.record(id).is_some_and(|record| matches!(record.state, State::Restoring { .. }))
     }
 
     /// Removes tenants that are being restored. No client has used them, so nothing is lost.
