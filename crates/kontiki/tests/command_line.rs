@@ -49,7 +49,7 @@ fn help_of_the_server_is_found_in_every_way() {
 fn a_wrong_command_is_answered_with_the_right_one() {
     let directory = tempfile::tempdir().unwrap();
     for (word, expected) in [
-        ("serve", "'server'"),
+        ("serve", "`kontiki server`"),
         ("start", "kontiki server"),
         ("get", "kontiki ctl get"),
         ("member", "kontiki ctl member"),

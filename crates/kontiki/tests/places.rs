@@ -61,8 +61,8 @@ async fn snapshots_go_through_pipes_and_may_be_compressed() {
     for (bytes, expected) in [
         (gzip(&plain)[..60].to_vec(), "cannot read wrong"),
         (gzip(&plain[..plain.len() - 1]), "wrong: snapshot missing hash"),
-        (gzip(&archive.into_inner().unwrap()), "tar -xOf FILE |"),
-        (b"\xfd7zXZ\0".to_vec(), "xz -dc FILE |"),
+        (gzip(&archive.into_inner().unwrap()), "pipe `tar -xOf FILE`"),
+        (b"\xfd7zXZ\0".to_vec(), "pipe `xz -dc FILE`"),
         (b"age-encryption.org/v1\n-> X25519".to_vec(), "encrypted with age"),
         (zstd(b"-----BEGIN AGE ENCRYPTED FILE-----\n"), "encrypted with age"),
         (Vec::new(), "the file is empty"),

@@ -223,7 +223,7 @@ async fn what_is_no_whole_snapshot_is_refused_by_name() {
     let error = refused(dir, &["snapshot", "restore", name, "--bump-revision=5"]);
     assert!(error.contains("--mark-compacted"), "{error}");
     let error = refused(dir, &["snapshot", "restore", name, "--name=x", "--initial-cluster=y=http://localhost:2380"]);
-    assert!(error.contains("does not include this member"), "{error}");
+    assert!(error.contains("does not list this member"), "{error}");
     told(dir, &["ctl", "snapshot", "restore", name]);
     assert!(dir.join("default.etcd/member/identity").exists(), "etcd's defaults");
     let error = refused(dir, &["snapshot", "restore", name]);

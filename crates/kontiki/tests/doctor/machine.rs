@@ -126,7 +126,7 @@ async fn mistakes_on_the_command_line() {
     let path = |name: &str| directory.path().join(name).display().to_string();
     std::fs::write(path("old"), "keep").unwrap();
     for (arguments, message) in [
-        (&["-w", "table"][..], "simple or json"),
+        (&["-w", "table"][..], "simple and json"),
         (&["--ignore=hot-keys"], "hot-key"),
         (&["--endpoints=http://root:hunter2@127.0.0.1:1"], "--user"),
         (&["--config-file", &path("none")], "cannot be read"),

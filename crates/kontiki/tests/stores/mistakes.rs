@@ -26,7 +26,7 @@ fn wrong_flags_are_refused_before_anything_is_written() {
         ("--trusted-ca-file=a", "needs --cert-file"),
         ("--peer-key-file=a", "needs --peer-cert-file"),
         ("--peer-cert-file=a --peer-key-file=b", "needs --peer-trusted-ca-file"),
-        ("--cert-file=a --key-file=b --client-cert-auth", "needs --trusted-ca-file"),
+        ("--cert-file=a --key-file=b --client-cert-auth", "requires --trusted-ca-file"),
         ("--cert-file=a --key-file=b", "a: cannot be read"),
         ("--range-bytes=64", "between 1KiB and 16GiB"),
         ("--quota-bytes=lots", "for example 512KiB"),

@@ -171,7 +171,7 @@ async fn a_damaged_tenant_is_repaired_or_stops_alone() {
         let data_dir = site.cluster.data_dir(0).display().to_string();
         let inspect = |words: &[&str]| run(site.cluster.directory(), &[words, &[&data_dir]].concat());
         let (status, out, _) = inspect(&["check"]);
-        assert!(status.success() && out.contains("3 other tenants were checked"), "{out}");
+        assert!(status.success() && out.contains("the other tenants (3) were checked"), "{out}");
         let id = dir.file_name().unwrap().to_str().unwrap();
         assert!(inspect(&["dump", "--keys", "--tenant", id]).1.starts_with(r#"key key="key" value="hurt""#));
         let (_, out, error) = inspect(&["dump", "--tenant=sound"]);

@@ -187,7 +187,7 @@ fn check_tenants(
         take(&mut part, &names.get(id).map_or_else(|| format!("tenant {id:016x}"), |name| format!("tenant {name}")));
     }
     if !ids.is_empty() {
-        let what = format!("{} other tenants were checked too", ids.len());
+        let what = format!("the other tenants ({}) were checked too", ids.len());
         report.find(Severity::Note, what, "the statistics in this report cover only the default tenant");
     }
     Ok(())

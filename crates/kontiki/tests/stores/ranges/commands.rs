@@ -22,7 +22,7 @@ async fn wrong_input_is_explained_without_a_cluster() {
         ("merge first", "invalid value 'first'"),
         ("replicas 0", "0 is not in 1.."),
         ("balance maybe", "on, off"),
-        ("gc --keep 5", "not a duration"),
+        ("gc --keep 5", "not a valid duration"),
         ("drain 1 --timeout 0s", "greater than 0"),
         ("get a --raw-v1 --txn", "cannot be used with"),
         ("unlock", "<TRANSACTION>"),
