@@ -48,11 +48,18 @@ pub trait Member {
     fn failed(&self, what: &str, problem: &dyn std::fmt::Display);
 }
 
+#[derive(Clone, Copy)]
+struct Saved {
+    name: BackupName,
+    /// The position in the tenant's log up to which the backup has everything.
+    index: u64,
+}
+
 /// What this member remembers about the backups of a tenant.
 struct Known {
     scheduler: Scheduler<bool>,
-    /// The position in its log up to which the last backup has everything, if this member has made that.
-    saved_index: Cell<Option<u64>>,
+    /// The last backup that this member has made.
+    saved: Cell<Option<Saved>>,
     /// The name under which it is served. `None` while it is deleted.
     name: Option<String>,
     /// It was undeleted, and this member has not backed it up since. Another tenant may have newer backups under its name.
@@ -73,7 +80,7 @@ pub fn run(member: &dyn Member) {
             let name = (record.state == State::Serving).then(|| record.name.clone());
             let fresh = |is_revived: bool| Known {
                 scheduler: Scheduler::new(member.process(), &schedule).listing_rarely(),
-                saved_index: Cell::default(),
+                saved: Cell::default(),
                 name: name.clone(),
                 is_revived: Cell::new(is_revived),
             };
@@ -82,8 +89,8 @@ pub fn run(member: &dyn Member) {
                 *tenant = fresh(true);
             }
             if name.is_some() {
-                let Known { scheduler, saved_index, is_revived, .. } = tenant;
-                scheduler.poll(&Tenant { member, host: &host, record, saved_index, is_revived });
+                let Known { scheduler, saved, is_revived, .. } = tenant;
+                scheduler.poll(&Tenant { member, host: &host, record, saved, is_revived });
             }
         }
     }
@@ -93,7 +100,7 @@ struct Tenant<'s> {
     member: &'s dyn Member,
     host: &'s Arc<Host>,
     record: Arc<Record>,
-    saved_index: &'s Cell<Option<u64>>,
+    saved: &'s Cell<Option<Saved>>,
     is_revived: &'s Cell<bool>,
 }
 
@@ -131,8 +138,9 @@ impl Subject for Tenant<'_> {
         let age = Duration::from_millis(backup.name.time.abs_diff(self.member.process().time_of_day_ms()));
         // A tenant in which nothing has happened is not woken. Its last backup stays, because only a new one lets it expire.
         let applied = self.host.replica(self.record.id).last_command;
-        let is_unchanged =
-            self.saved_index.get().is_some_and(|index| index >= applied || planted(bug::CHANGED_TENANT_NOT_BACKED_UP));
+        // A former leader may have finished an older snapshot after this member's backup, and a restore would take that one.
+        let own = self.saved.get().filter(|saved| saved.name == backup.name);
+        let is_unchanged = own.is_some_and(|own| own.index >= applied || planted(bug::CHANGED_TENANT_NOT_BACKED_UP));
         let is_skipped = is_unchanged && age >= self.member.schedule().interval;
         Ok(Survey::Newest { backup, age: if is_skipped { Duration::ZERO } else { age } })
     }
@@ -162,7 +170,7 @@ impl Subject for Tenant<'_> {
         let timeline = Some(Timeline { founder: self.record.id, random: 0 });
         let snapshot = Snapshot { header, estimate: stream.estimated_bytes(), timeline, last_change: None };
         let backup = save::save(&repository, &snapshot, &mut save::blobs(&mut stream, &|| member.is_stopping()))?;
-        self.saved_index.set(Some(header.index));
+        self.saved.set(Some(Saved { name: backup.name, index: header.index }));
         self.is_revived.set(false);
         let file = save::shown(&repository, &backup.name);
         tracing::debug!(file, revision = header.revision, "saved and verified a backup");
