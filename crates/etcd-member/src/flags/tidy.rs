@@ -52,7 +52,7 @@ mod tests {
         assert_eq!(tidied("name", "m0").remark, None);
         assert!(tidied("name", "\"m0\"").remark.unwrap().contains("removed the quotes"));
         assert!(tidied("discovery-password", "\"x\"").remark.unwrap().contains("part of the value"));
-        assert!(tidied("data-dir", "~/etcd").remark.unwrap().contains("contains ~"));
+        assert!(tidied("data-dir", "~/etcd").remark.unwrap().contains("placeholder ~"));
         for text in ["m-$(POD_NAME)", "m-${HOSTNAME}", "m-{{ name }}"] {
             assert!(tidied("name", text).remark.unwrap().contains(&text[2..]), "{text}");
         }

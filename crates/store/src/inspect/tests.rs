@@ -133,7 +133,7 @@ fn an_identity_that_is_gone_or_of_another_member_is_told() {
     let paths = Paths::at(other.dir().join("member"), None);
     stranger.write(&RealDisk, &paths.identity).unwrap();
     let report = other.check();
-    assert!(report.findings[0].what.contains("the identity file specifies member"), "{:?}", report.findings);
+    assert!(report.findings[0].what.contains("the identity file specifies node"), "{:?}", report.findings);
 }
 
 /// Damages every block of the state and every used sector of the log, one after the other.

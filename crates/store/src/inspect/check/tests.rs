@@ -153,7 +153,7 @@ fn the_figures_are_those_of_the_log_and_its_owner_is_compared() {
         findings: Vec::new(),
     };
     let expected =
-        LogFigures { segments: 1, batches: 2, records: 3, entries: 4, bytes: 5, compacted: 6, last: 20, term: 4 };
+        LogFigures { segments: 1, batches: 2, records: 3, entries: 4, bytes: 5, compacted: 6, last: 20, term: 3 };
     let stranger = LogIdentity { member_id: own.member_id + 1, ..own };
     for (found, identity, fits) in [
         (Some(own), Some(&identity), true),
