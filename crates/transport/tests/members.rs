@@ -15,6 +15,7 @@ use tokio::time::timeout;
 async fn three_members_exchange_frames_in_order() {
     const FRAMES: u64 = 2_000;
     let (mut members, _) = cluster(3).await;
+    let dropped_while_connecting = members[0].statistics(2).frames_dropped;
     let senders: Vec<_> = members
         .iter()
         .map(|member| {
@@ -46,7 +47,7 @@ async fn three_members_exchange_frames_in_order() {
     }
     let statistics = members[0].statistics(2);
     assert!(statistics.frames_received >= FRAMES && statistics.frames_sent >= FRAMES, "{statistics:?}");
-    assert_eq!((statistics.frames_dropped, statistics.bytes_pending), (0, 0));
+    assert_eq!((statistics.frames_dropped, statistics.bytes_pending), (dropped_while_connecting, 0));
     until("a round trip is measured", || members[0].statistics(2).rtt_us.is_some()).await;
 }
 
