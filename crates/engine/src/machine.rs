@@ -180,7 +180,7 @@ pub trait StateMachine: Send + 'static {
         self.state_lost()
     }
 
-    /// Removes a corrupt state for good. The state machine is then empty, at [`LogPosition::START`] and without a
+    /// Permanently removes a corrupt state. The state machine is then empty, at [`LogPosition::START`] and without a
     /// checkpoint. A checkpoint or snapshot that is just being written becomes invalid.
     ///
     /// # Errors
