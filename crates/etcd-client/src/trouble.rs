@@ -10,12 +10,8 @@ use super::dial::Address;
 use super::messages::Refusal;
 use super::names::Names;
 
-const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
 const NO_SPACE_HINT: &str = "The storage quota is exceeded or a disk is full. Free up space, then run `kontiki ctl \
                              alarm disarm`. Runbook: docs/etcd/runbooks/disk-full.md";
-
-/// Begins the errors for timeouts in the server.
-const TIMED_OUT: &str = "etcdserver: request timed out";
 
 /// The text of a failed call: the server's message or, if the connection failed, what happened to it.
 pub fn describe(status: &tonic::Status, endpoint: &str) -> String {
@@ -47,13 +43,14 @@ pub(crate) fn timeout_hint(names: Names) -> String {
 
 /// What to do after a call has failed with this status, if the status itself does not say it.
 pub(crate) fn advice_for(status: &Status, names: Names) -> Option<String> {
-    if names == Names::Ctl && status.message() == NO_SPACE {
+    let refusal = Refusal::of(status);
+    if names == Names::Ctl && refusal == Some(Refusal::NoSpace) {
         return Some(NO_SPACE_HINT.to_owned());
     }
-    if status.code() == Code::DeadlineExceeded || status.message().starts_with(TIMED_OUT) {
+    if status.code() == Code::DeadlineExceeded || refusal == Some(Refusal::TimedOut) {
         return Some(timeout_hint(names));
     }
-    let specific = Refusal::of(status).and_then(|refusal| advice(refusal, names));
+    let specific = refusal.and_then(|refusal| advice(refusal, names));
     // etcd reports a missing leader as `Unavailable`.
     let is_unavailable = status.code() == Code::Unavailable;
     specific.or_else(|| is_unavailable.then(|| status_hint(names)))

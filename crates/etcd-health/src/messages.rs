@@ -28,6 +28,10 @@ pub enum Refusal {
     LeaseNotFound,
     /// A change of the members would endanger the quorum.
     UnhealthyCluster,
+    /// The storage quota is exceeded, or a disk is full.
+    NoSpace,
+    /// The server gave up on a request, which may still take effect.
+    TimedOut,
     /// The server uses HTTP/2 but has no gRPC services.
     NotGrpc,
 }
@@ -48,6 +52,8 @@ impl Refusal {
             "etcdserver: lease already exists" => Refusal::LeaseExists,
             "etcdserver: requested lease not found" => Refusal::LeaseNotFound,
             "etcdserver: unhealthy cluster" => Refusal::UnhealthyCluster,
+            "etcdserver: mvcc: database space exceeded" => Refusal::NoSpace,
+            text if text.starts_with("etcdserver: request timed out") => Refusal::TimedOut,
             // This one comes from tonic, which has no type for it.
             text if text.starts_with("grpc-status header missing") => Refusal::NotGrpc,
             _ => return None,
