@@ -109,8 +109,9 @@ pub fn plan_with(surveys: &[Survey], lost: &BTreeSet<StoreId>, patience: Patienc
         forcing.retain(|(_, step)| matches!(step, Step::Wake(_)));
     }
     let are_bounds_final = is_settled && forcing.is_empty();
-    forcing.extend(discarding_rivals(&groups, &salvage_sources(&successors), &knowledge, lost, are_bounds_final));
-    let mut fitting = fitting(&successors, &knowledge);
+    let sources = salvage_sources(&successors);
+    forcing.extend(discarding_rivals(&groups, &sources, &knowledge, lost, are_bounds_final));
+    let mut fitting = fitting(&successors, &sources, &knowledge);
     fitting.extend(discarding(&successors, &groups));
     let mut last = Vec::new();
     match placement {
@@ -222,8 +223,11 @@ fn discarding_rivals(
 }
 
 /// The steps that give the successors their bounds. Some must wait for others, and appear in a later plan.
-fn fitting(successors: &[Successor<'_>], knowledge: &Knowledge<'_>) -> Vec<(StoreId, Step)> {
-    let sources = salvage_sources(successors);
+fn fitting(
+    successors: &[Successor<'_>],
+    sources: &BTreeSet<(StoreId, RangeId)>,
+    knowledge: &Knowledge<'_>,
+) -> Vec<(StoreId, Step)> {
     let mut frozen_sources = BTreeSet::new();
     for successor in successors {
         if let Origin::Salvaged(claim) = &successor.origin {
