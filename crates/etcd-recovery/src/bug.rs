@@ -11,3 +11,6 @@ pub const RESTORE_OMITS_LAST_NOTES: u8 = 171;
 
 /// A tenant that has changed gets no new backup.
 pub const CHANGED_TENANT_NOT_BACKED_UP: u8 = 172;
+
+/// A tenant is restored from a backup that a copy of the cluster has written.
+pub const RESTORE_TAKES_BACKUP_OF_COPY: u8 = 173;

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 use kontiki_backups::destination::write_generated;
+use kontiki_store::tenants::BackupToken;
 use kontiki_store::{SnapshotHeader, SnapshotOrigin, VerifiedSnapshot, verify_snapshot};
 use serde_json::{Value, json};
 
@@ -28,6 +29,8 @@ pub struct Snapshot {
     pub timeline: Option<Timeline>,
     /// The fingerprint of its last revision, if that is known.
     pub last_change: Option<String>,
+    /// Identifies the cluster that takes a scheduled backup of a tenant.
+    pub token: Option<BackupToken>,
 }
 
 /// Saves a snapshot. If that fails, its files are removed.
@@ -62,6 +65,9 @@ fn write(
     let mut receipt = receipt(&verified);
     if let Some(fingerprint) = &snapshot.last_change {
         receipt["last_change"] = fingerprint.as_str().into();
+    }
+    if let Some(token) = snapshot.token {
+        receipt["token"] = json!(token);
     }
     repository.destination.write(&repository.backup_path(&name, RECEIPT), format!("{receipt}\n").as_bytes())?;
     Ok(backup)
@@ -107,6 +113,16 @@ pub fn verify(repository: &Repository, backup: &Backup) -> Result<(), BackupErro
 /// The fingerprint of a backup's last revision, if its receipt has one.
 pub fn last_change(repository: &Repository, name: &BackupName) -> Option<String> {
     Some(noted(repository, name, "last_change")?.as_str()?.to_owned())
+}
+
+/// The token in the receipt of a tenant's backup. `None` if there is none, or if no later attempt could read it either.
+pub fn token(repository: &Repository, name: &BackupName) -> Result<Option<BackupToken>, BackupError> {
+    let receipt = match repository.destination.read_all(&repository.backup_path(name, RECEIPT)) {
+        Err(error) if error.is_archived() || error.is_undecryptable() => return Ok(None),
+        read => read?,
+    };
+    let mut receipt: Value = serde_json::from_slice(&receipt).unwrap_or_default();
+    Ok(receipt.get_mut("token").and_then(|token| serde_json::from_value(token.take()).ok()))
 }
 
 /// The number of keys in a backup. Earlier versions did not put it into the receipt.

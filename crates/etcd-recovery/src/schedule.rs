@@ -99,6 +99,7 @@ impl Subject for Member<'_> {
             estimate: stream.estimated_bytes(),
             timeline: Some(chosen.timeline),
             last_change: shared.fingerprint(header.revision)?,
+            token: None,
         };
         let backup =
             save::save(&chosen.repository, &snapshot, &mut save::blobs(&mut stream, &|| shared.is_stopping()))?;

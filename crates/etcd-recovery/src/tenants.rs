@@ -1,5 +1,8 @@
 //! The scheduled backups of tenants. Each has a directory `tenants/NAME`, which looks like the destination of a cluster. The leader
 //! of a tenant makes its backups, one tenant after the other. Changes between backups are not saved.
+//!
+//! A copy of the cluster has the same tenant IDs. Whichever of the two first finds a backup with a [token](BackupTokens)
+//! that it has not issued moves to a new branch directory, so neither expires or restores the other's backups.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -9,18 +12,18 @@ use std::time::Duration;
 use kontiki_backups::destination::{Destination, Subdirectory};
 use kontiki_backups::retention::Retention;
 use kontiki_backups::scheduler::{Schedule, Scheduler, Subject, Survey, Task};
-use kontiki_store::tenants::{Host, Record, State};
+use kontiki_store::tenants::{BackupToken, BackupTokens, Host, Record, State};
 
 use crate::bug::{self, planted};
 use crate::error::BackupError;
 use crate::names::{BackupName, Branch, RepositoryName, Timeline};
-use crate::repository::{Backup, RECEIPT, Repository};
+use crate::repository::{Backup, Backups, RECEIPT, Repository};
 use crate::retention::{self, Expiry};
 use crate::save::{self, Snapshot};
 
 mod choice;
 
-pub use choice::{ChoiceError, choose, newest_backups};
+pub use choice::{Candidate, ChoiceError, Origin, Owner, TenantBackups};
 
 /// How often the member goes through its tenants.
 const ROUND: Duration = Duration::from_secs(1);
@@ -105,12 +108,79 @@ struct Tenant<'s> {
 }
 
 impl Tenant<'_> {
-    fn repository(&self) -> Repository {
-        let own = Subdirectory::new(&self.member.schedule().destination, &directory(&self.record.name));
-        let destination: Arc<dyn Destination> = Arc::new(own);
+    fn destination(&self) -> Arc<dyn Destination> {
+        Arc::new(Subdirectory::new(&self.member.schedule().destination, &directory(&self.record.name)))
+    }
+
+    fn tokens(&self) -> BackupTokens {
+        self.host.backup_tokens(self.record.id)
+    }
+
+    fn repository(&self, number: u32) -> Repository {
         // The ID of a tenant is never used again, so it also names its one lineage.
         let id = self.record.id;
-        Repository::new(&destination, RepositoryName { cluster: id, branch: Some(Branch { lineage: id, number: 1 }) })
+        Repository::new(
+            &self.destination(),
+            RepositoryName { cluster: id, branch: Some(Branch { lineage: id, number }) },
+        )
+    }
+
+    /// Whether the newest scheduled backup in a directory has a token that this member does not know.
+    fn is_taken(&self, repository: &Repository, backups: &Backups) -> Result<bool, BackupError> {
+        let Some(newest) = backups.good.iter().rfind(|backup| backup.name.timeline.is_some()) else { return Ok(false) };
+        if self.saved.get().is_some_and(|saved| saved.name == newest.name) {
+            return Ok(false);
+        }
+        Ok(save::token(repository, &newest.name)?.is_some_and(|token| self.tokens().is_foreign(token)))
+    }
+
+    /// Chooses the directory for the next backup, and commits that choice together with the backup's token.
+    fn prepare(&self) -> Result<Option<(Repository, Option<BackupToken>)>, BackupError> {
+        let process = self.member.process();
+        let id = self.record.id;
+        let mut branch = self.tokens().branch;
+        let repository = self.repository(branch);
+        let backups = repository.backups()?;
+        // After this, the member knows the token of every listed backup that this cluster has written.
+        process.wait(self.host.catch_up())?.map_err(|error| BackupError::Source(Box::new(error)))?;
+        if self.tokens().branch != branch {
+            return Ok(None);
+        }
+        let is_taken = self.is_taken(&repository, &backups)?;
+        if is_taken {
+            branch = Branch::after(id, &Repository::branches(&self.destination(), id, id)?).number;
+        } else {
+            self.tidy(&repository, &backups)?;
+        }
+        let token = match process.wait(self.host.issue_backup_token(id, branch))? {
+            Ok(token) => Some(token),
+            Err(error) if is_taken => return Err(BackupError::Source(Box::new(error))),
+            // Backups matter most when the members' disks are full, and the tenant directory accepts no writes then.
+            Err(_) => None,
+        };
+        let chosen = self.repository(self.tokens().branch);
+        if is_taken {
+            tracing::warn!(
+                tenant = self.record.name,
+                from = repository.show(),
+                to = chosen.show(),
+                "the tenant's newest backup was written by a copy of this cluster, or before a forced recovery; \
+                 continuing in a new backup directory"
+            );
+        }
+        Ok(Some((chosen, token)))
+    }
+
+    /// Checks that this member's key fits the existing backups, and removes incomplete ones.
+    fn tidy(&self, repository: &Repository, backups: &Backups) -> Result<(), BackupError> {
+        let mut receipts = backups.good.iter().rev().map(|backup| repository.backup_path(&backup.name, RECEIPT));
+        repository.destination.check_key(&mut receipts)?;
+        let now = self.member.process().time_of_day_ms();
+        // A destination that refuses deletions must still get new backups.
+        if let Err(error) = retention::clean(repository, backups, Some(self.member.id()), now) {
+            tracing::warn!(%error, tenant = self.record.name, "cannot remove an incomplete backup");
+        }
+        Ok(())
     }
 }
 
@@ -131,10 +201,15 @@ impl Subject for Tenant<'_> {
         if self.is_revived.get() {
             return Ok(Survey::NoBackup);
         }
-        let repository = self.repository();
+        let repository = self.repository(self.tokens().branch);
+        let backups = repository.backups()?;
+        // Otherwise the backups of a copy would postpone this cluster's own indefinitely.
+        if self.is_taken(&repository, &backups)? {
+            return Ok(Survey::NoBackup);
+        }
         let counts =
             |name: &BackupName| name.timeline.is_some() && (!self.member.by_all() || name.member == self.member.id());
-        let Some(backup) = repository.newest_whole(&repository.backups()?, counts) else { return Ok(Survey::NoBackup) };
+        let Some(backup) = repository.newest_whole(&backups, counts) else { return Ok(Survey::NoBackup) };
         let age = Duration::from_millis(backup.name.time.abs_diff(self.member.process().time_of_day_ms()));
         // A tenant in which nothing has happened is not woken. Its last backup stays, because only a new one lets it expire.
         let applied = self.host.replica(self.record.id).last_command;
@@ -151,24 +226,14 @@ impl Subject for Tenant<'_> {
 
     fn back_up(&self) -> Result<Option<Backup>, BackupError> {
         let member = self.member;
-        let repository = self.repository();
-        let backups = repository.backups()?;
-        let mut receipts = backups.good.iter().rev().map(|backup| repository.backup_path(&backup.name, RECEIPT));
-        repository.destination.check_key(&mut receipts)?;
-        // A destination that refuses deletions must still get new backups.
-        if let Err(error) =
-            retention::clean(&repository, &backups, Some(member.id()), member.process().time_of_day_ms())
-        {
-            tracing::warn!(%error, tenant = self.record.name, "cannot remove an incomplete backup");
-        }
-
+        let Some((repository, token)) = self.prepare()? else { return Ok(None) };
         let open = member.process().wait(self.host.visit(Arc::clone(&self.record)))?;
         let open = open.map_err(|error| BackupError::Source(Box::new(error)))?;
         open.store().check_agreement().map_err(BackupError::Diverged)?;
         let mut stream = member.process().wait(open.store().snapshot_stream())?.map_err(BackupError::NoSnapshot)?;
         let header = *stream.header();
         let timeline = Some(Timeline { founder: self.record.id, random: 0 });
-        let snapshot = Snapshot { header, estimate: stream.estimated_bytes(), timeline, last_change: None };
+        let snapshot = Snapshot { header, estimate: stream.estimated_bytes(), timeline, last_change: None, token };
         let backup = save::save(&repository, &snapshot, &mut save::blobs(&mut stream, &|| member.is_stopping()))?;
         self.saved.set(Some(Saved { name: backup.name, index: header.index }));
         self.is_revived.set(false);
@@ -180,7 +245,8 @@ impl Subject for Tenant<'_> {
     fn expire(&self, rule: Retention, newest: &Backup) -> Result<(), BackupError> {
         let expiry = Expiry { rule, scheduled: true, by_all: self.member.by_all() };
         let now = self.member.process().time_of_day_ms();
-        expiry.apply(&self.repository(), &newest.name, &self.member.other_writers(), now).map(drop)
+        let repository = self.repository(self.tokens().branch);
+        expiry.apply(&repository, &newest.name, &self.member.other_writers(), now).map(drop)
     }
 
     fn report(&self, task: Task, failure: Option<&BackupError>) {

@@ -16,6 +16,7 @@ use kontiki_cli::{Failure, units};
 use kontiki_etcd_client::http::Method;
 use kontiki_etcd_client::settings::{Settings, tenant as name};
 use kontiki_etcd_client::{Context, Format};
+use kontiki_etcd_recovery::tenants::TenantBackups;
 use kontiki_store::tenants::{Change, Port};
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
@@ -288,10 +289,10 @@ fn restore(runtime: &Runtime, admin: &Admin, args: &RestoreArgs) -> Result<Value
         return with_plain_file(file, &std::env::temp_dir(), send);
     };
     let of = args.of.as_ref().unwrap_or(name);
-    let served = runtime.block_on(admin.find(of))?;
-    let own = served.and_then(|it| u64::from_str_radix(it["id"].as_str()?, 16).ok());
     let destination = kontiki_backups::flags::open("from", from, &args.destination.options(&|_| String::new()))?;
-    let (repository, backup) = backups::choose(&destination, of, own, args.backup.as_deref())?;
+    let listed = TenantBackups::list(&destination, of).map_err(Failure::caused_by)?;
+    let served = runtime.block_on(admin.find(of))?;
+    let (repository, backup) = backups::choose(&listed, served.as_ref(), args.backup.as_deref())?;
     eprintln!("Restoring the backup taken at {} (revision {})", time::show(backup.name.time), backup.name.revision);
     backups::with_file(&repository, &backup, send)
 }

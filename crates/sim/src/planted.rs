@@ -148,4 +148,5 @@ pub const PLANTED: &[Planted] = &[
     Planted { number: 170, profile: "etcd-recovery", breaks: &[] },
     Planted { number: 171, profile: "etcd-recovery", breaks: &[] },
     Planted { number: 172, profile: "tenant-recovery", breaks: &[] },
+    Planted { number: 173, profile: "tenant-recovery", breaks: &[] },
 ];

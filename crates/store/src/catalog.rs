@@ -8,6 +8,8 @@ use bytes::Bytes;
 use kontiki_raft::{Attributes, Configuration, Incarnation, NodeId};
 use serde::{Deserialize, Serialize};
 
+use crate::backup_tokens::BackupTokens;
+
 /// The group of the directory.
 pub(crate) const DIRECTORY: u64 = 2;
 /// Beside the directory of the tenants. It exists once their log has something, which the member must then never forget.
@@ -191,6 +193,8 @@ pub(crate) enum Key {
     ReadsFences(u64),
     /// All members have.
     HasFences,
+    /// The [`BackupTokens`] of a tenant.
+    BackupTokens(u64),
 }
 
 impl Key {
@@ -206,6 +210,7 @@ impl Key {
             Key::Fence(id) => format!("fence/{id:x}"),
             Key::ReadsFences(member) => format!("reads-fences/{member:x}"),
             Key::HasFences => "has-fences/".to_owned(),
+            Key::BackupTokens(id) => format!("backup-tokens/{id:x}"),
         })
     }
 
@@ -224,6 +229,7 @@ impl Key {
             "fence" => id().map(Key::Fence),
             "reads-fences" => id().map(Key::ReadsFences),
             "has-fences" => Some(Key::HasFences),
+            "backup-tokens" => id().map(Key::BackupTokens),
             _ => None,
         }
     }
@@ -246,6 +252,8 @@ pub(crate) struct Catalog {
     pub fences: BTreeMap<u64, (FenceRequest, i64)>,
     pub reads_fences: BTreeSet<u64>,
     pub has_fences: bool,
+    /// With the revision of their last change.
+    pub backup_tokens: BTreeMap<u64, (BackupTokens, i64)>,
 }
 
 impl Catalog {
@@ -283,6 +291,7 @@ impl Catalog {
             Key::Fence(id) => set(&mut self.fences, id, read(value).map(|request| (request, revision))),
             Key::ReadsFences(member) => self.reads_fences.extend(value.map(|_| member)),
             Key::HasFences => self.has_fences = value.is_some(),
+            Key::BackupTokens(id) => set(&mut self.backup_tokens, id, read(value).map(|tokens| (tokens, revision))),
         }
     }
 

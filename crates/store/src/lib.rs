@@ -43,6 +43,7 @@
 //! `link.rs` contains what the handle and the state machine share: mainly the clients that wait for something.
 
 mod auth;
+mod backup_tokens;
 mod backups;
 mod bootstrap;
 mod bug;

@@ -1,30 +1,61 @@
 //! Chooses the backup from which a tenant is restored.
 //!
-//! A name has a directory for each tenant that has had it, and these may have been different customers. So the backup of another
-//! customer than the present one is taken only by its whole name, as is one of several. A damaged backup is chosen like any other,
-//! and rejected when it is read: only the operator may decide to lose more.
+//! A name has a directory for each tenant that has had it, and these may have been different customers. A tenant has
+//! several directories if a copy of the cluster has written to the same destination. A backup of another customer or of
+//! a copy is therefore taken only by its full name. A corrupt backup is chosen like any other, and rejected when it is
+//! read: only the operator may decide to lose more.
 
 use std::sync::Arc;
 
 use kontiki_backups::destination::{Destination, Subdirectory};
 use kontiki_backups::time;
-use kontiki_store::tenants::lineage;
+use kontiki_store::tenants::{BackupTokens, lineage};
 
+use crate::bug::{self, planted};
 use crate::error::BackupError;
 use crate::names::BackupName;
-use crate::repository::{Backup, Repository, SNAPSHOT};
+use crate::repository::{Backup, Backups, Repository, SNAPSHOT};
+use crate::save;
 
-type Candidate = (Repository, Backup);
+/// The tenant that has the name now.
+#[derive(Clone, Debug)]
+pub struct Owner {
+    pub id: u64,
+    pub tokens: BackupTokens,
+}
+
+/// Whose data a backup holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Origin {
+    /// The tenant that has the name now.
+    Current,
+    /// A tenant that the current one has replaced through a restore, or that was itself undone.
+    Predecessor,
+    /// The current tenant or a predecessor, in a history that this cluster may not share.
+    Diverged,
+    /// Another tenant than the current one.
+    Unrelated,
+    /// No tenant has the name now. This is what the IDs of the backup's tenant and its predecessors have in common.
+    Lineage(u64),
+}
+
+/// A backup that the operator may mean.
+#[derive(Debug)]
+pub struct Candidate {
+    pub repository: Repository,
+    pub backup: Backup,
+    pub origin: Origin,
+}
 
 /// Why no backup was chosen.
 #[derive(Debug, thiserror::Error)]
 pub enum ChoiceError {
-    #[error("several tenants have used this name. Choose a backup by its full name:{}", describe(.candidates, *.own))]
-    Ambiguous {
-        /// Each with the ID of its tenant.
-        candidates: Vec<(u64, BackupName)>,
-        own: Option<u64>,
-    },
+    #[error(
+        "several tenants, or several copies of a cluster, have written backups under this name. Choose a backup by its \
+         full name:{}",
+        describe(.0)
+    )]
+    Ambiguous(Vec<Candidate>),
     #[error(
         "there is no complete backup{} in {directory}. Set --from to the members' --backup-to, and use --of to select \
          another tenant's backups",
@@ -35,107 +66,163 @@ pub enum ChoiceError {
     Backup(#[from] BackupError),
 }
 
-fn describe(candidates: &[(u64, BackupName)], own: Option<u64>) -> String {
-    let line = |(tenant, name): &(u64, BackupName)| {
-        let whose = match own {
-            Some(own) if own == *tenant => "the current tenant".to_owned(),
-            Some(own) if lineage(own) == lineage(*tenant) => "the current tenant before it was restored".to_owned(),
-            Some(_) => "ANOTHER tenant with this name, either deleted or in a different cluster".to_owned(),
-            None => format!("the tenant whose IDs begin with {:x}", lineage(*tenant)),
+fn describe(candidates: &[Candidate]) -> String {
+    let line = |Candidate { repository, backup, origin }: &Candidate| {
+        let whose = match origin {
+            Origin::Current => "the current tenant".to_owned(),
+            Origin::Predecessor => "the current tenant before it was restored".to_owned(),
+            Origin::Diverged => "this tenant in a COPY of the cluster, or before a forced recovery".to_owned(),
+            Origin::Unrelated => "ANOTHER tenant with this name, either deleted or in a different cluster".to_owned(),
+            Origin::Lineage(lineage) => format!("the tenant whose IDs begin with {lineage:x}"),
         };
-        format!("\n  --backup {name}\n      {}, revision {}, of {whose}", time::show(name.time), name.revision)
+        let name = backup.name;
+        let taken = time::show(name.time);
+        let directory = repository.name;
+        format!("\n  --backup {name}\n      {taken}, revision {}, of {whose} (directory {directory})", name.revision)
     };
     candidates.iter().map(line).collect()
 }
 
-fn directory_of(whole: &Arc<dyn Destination>, name: &str) -> Arc<dyn Destination> {
-    Arc::new(Subdirectory::new(whole, &super::directory(name)))
+/// The backups of one directory.
+struct Directory {
+    repository: Repository,
+    backups: Backups,
 }
 
-/// The newest complete backup of each tenant that has had this name.
-pub fn newest_backups(whole: &Arc<dyn Destination>, name: &str) -> Result<Vec<Candidate>, BackupError> {
-    candidates(&directory_of(whole, name), None, &mut |_| ())
+impl Directory {
+    fn tenant(&self) -> u64 {
+        self.repository.name.cluster
+    }
+
+    /// Without scheduled backups, it was begun by `backup now` and belongs to no particular copy of the cluster.
+    fn is_scheduled(&self) -> bool {
+        self.backups.good.iter().any(|backup| backup.name.timeline.is_some())
+    }
 }
 
-fn candidates(
-    directory: &Arc<dyn Destination>,
-    chosen: Option<&str>,
-    unfinished: &mut dyn FnMut(String),
-) -> Result<Vec<Candidate>, BackupError> {
-    let is_meant = |backup: &Backup| {
-        chosen.is_none_or(|text| text == backup.name.to_string() || text.parse() == Ok(backup.name.number))
-    };
-    let mut found = Vec::new();
-    for name in Repository::all(directory)? {
-        let repository = Repository::open(directory, name)?;
-        let backups = repository.backups()?;
-        let newest = backups.good.into_iter().rfind(is_meant);
-        let is_later = |name: &BackupName| chosen.is_none() && newest.is_none_or(|newest| *name > newest.name);
-        if let Some((_, path)) = backups.unfinished.iter().rfind(|(name, _)| is_later(name)) {
-            unfinished(directory.show(path));
+/// The backups of all tenants that have had a name.
+pub struct TenantBackups {
+    destination: Arc<dyn Destination>,
+    directories: Vec<Directory>,
+}
+
+impl TenantBackups {
+    /// Lists the backups. Look up the [`Owner`] afterwards, so that it has the tokens of all listed backups.
+    pub fn list(whole: &Arc<dyn Destination>, name: &str) -> Result<TenantBackups, BackupError> {
+        let destination: Arc<dyn Destination> = Arc::new(Subdirectory::new(whole, &super::directory(name)));
+        let mut directories = Vec::new();
+        for name in Repository::all(&destination)? {
+            let repository = Repository::open(&destination, name)?;
+            directories.push(Directory { backups: repository.backups()?, repository });
         }
-        found.extend(newest.map(|backup| (repository, backup)));
+        Ok(TenantBackups { destination, directories })
     }
-    found.sort_by_key(|(_, backup)| backup.name.time);
-    Ok(found)
+
+    /// A file of each incomplete backup that is newer than all complete backups in its directory.
+    pub fn unfinished(&self) -> Vec<String> {
+        let newest = |Directory { backups, .. }: &Directory| {
+            let is_newer = |name: &BackupName| backups.good.last().is_none_or(|good| *name > good.name);
+            let (_, path) = backups.unfinished.iter().rfind(|(name, _)| is_newer(name))?;
+            Some(self.destination.show(path))
+        };
+        self.directories.iter().filter_map(newest).collect()
+    }
+
+    /// The backup that `chosen` names, or else the newest, preferably of the owner.
+    pub fn choose(&self, owner: Option<&Owner>, chosen: Option<&str>) -> Result<(Repository, Backup), ChoiceError> {
+        let chosen = chosen.map(|text| text.trim().rsplit('/').next().unwrap_or_default().trim_end_matches(SNAPSHOT));
+        let mut found = self.candidates(owner, chosen)?;
+        // A number is ambiguous even for one customer, because each directory counts for itself.
+        if chosen.is_none()
+            && let Some(newest) = self.newest(owner, &found)
+        {
+            found = vec![found.swap_remove(newest)];
+        }
+        let needs_full_name = |candidate: &Candidate| {
+            let is_named = chosen == Some(&candidate.backup.name.to_string());
+            matches!(candidate.origin, Origin::Diverged | Origin::Unrelated) && !is_named
+        };
+        if found.len() > 1 || found.iter().any(needs_full_name) {
+            return Err(ChoiceError::Ambiguous(found));
+        }
+        let missing =
+            || ChoiceError::NoBackup { chosen: chosen.map(str::to_owned), directory: self.destination.show("") };
+        found.pop().map(|found| (found.repository, found.backup)).ok_or_else(missing)
+    }
+
+    /// The newest matching backup of each directory, oldest first. If a copy wrote the newest backup in the owner's
+    /// directory, the owner's own newest backup is included too.
+    fn candidates(&self, owner: Option<&Owner>, chosen: Option<&str>) -> Result<Vec<Candidate>, BackupError> {
+        let is_meant = |backup: &&Backup| {
+            chosen.is_none_or(|text| text == backup.name.to_string() || text.parse() == Ok(backup.name.number))
+        };
+        let mut found = Vec::new();
+        for directory in &self.directories {
+            for (position, backup) in directory.backups.good.iter().rev().filter(is_meant).enumerate() {
+                let origin = self.origin(directory, backup, owner)?;
+                if position == 0 || origin != Origin::Diverged {
+                    found.push(Candidate { repository: directory.repository.clone(), backup: *backup, origin });
+                }
+                if origin != Origin::Diverged || !owner.is_some_and(|owner| writes_to(owner, &directory.repository)) {
+                    break;
+                }
+            }
+        }
+        found.sort_by_key(|candidate| candidate.backup.name.time);
+        Ok(found)
+    }
+
+    fn origin(&self, directory: &Directory, backup: &Backup, owner: Option<&Owner>) -> Result<Origin, BackupError> {
+        let tenant = directory.tenant();
+        let Some(owner) = owner else { return Ok(Origin::Lineage(lineage(tenant))) };
+        if lineage(tenant) != lineage(owner.id) {
+            return Ok(Origin::Unrelated);
+        }
+        if tenant != owner.id {
+            return Ok(if self.has_branches(tenant) { Origin::Diverged } else { Origin::Predecessor });
+        }
+        let is_foreign = if writes_to(owner, &directory.repository) {
+            save::token(&directory.repository, &backup.name)?.is_some_and(|token| owner.tokens.is_foreign(token))
+        } else {
+            directory.is_scheduled()
+        };
+        Ok(if is_foreign && !planted(bug::RESTORE_TAKES_BACKUP_OF_COPY) { Origin::Diverged } else { Origin::Current })
+    }
+
+    /// Whether several copies of a cluster have scheduled backups of this tenant.
+    fn has_branches(&self, tenant: u64) -> bool {
+        self.directories.iter().filter(|directory| directory.tenant() == tenant && directory.is_scheduled()).count() > 1
+    }
+
+    /// The position of the candidate that the operator means by naming none. `None` if that is not certain.
+    fn newest(&self, owner: Option<&Owner>, found: &[Candidate]) -> Option<usize> {
+        let tenant = |candidate: &Candidate| candidate.repository.name.cluster;
+        if found.windows(2).any(|pair| lineage(tenant(&pair[0])) != lineage(tenant(&pair[1]))) {
+            return None;
+        }
+        // After a forced recovery, the operator may well want the newer backup, which has writes that the cluster lost.
+        let is_contested = |candidate: &Candidate| {
+            candidate.origin == Origin::Diverged && owner.is_some_and(|owner| writes_to(owner, &candidate.repository))
+        };
+        if found.iter().any(is_contested) {
+            return None;
+        }
+        // After a restore was undone, the newest backup of all is of the tenant that the operator has rejected.
+        if let Some(current) = found.iter().rposition(|candidate| candidate.origin == Origin::Current) {
+            return Some(current);
+        }
+        if found.iter().any(|candidate| candidate.origin == Origin::Diverged || self.has_branches(tenant(candidate))) {
+            return None;
+        }
+        found.len().checked_sub(1)
+    }
 }
 
-/// The backup that `chosen` names, or the newest, preferably of `own`. That is the ID of the tenant that has the name now.
-/// `unfinished` is called with a file of each later backup that is incomplete.
-pub fn choose(
-    whole: &Arc<dyn Destination>,
-    name: &str,
-    own: Option<u64>,
-    chosen: Option<&str>,
-    unfinished: &mut dyn FnMut(String),
-) -> Result<Candidate, ChoiceError> {
-    let directory = directory_of(whole, name);
-    let chosen = chosen.map(|text| text.trim().rsplit('/').next().unwrap_or_default().trim_end_matches(SNAPSHOT));
-    let mut found = candidates(&directory, chosen, unfinished)?;
-    let customer = |(repository, _): &Candidate| lineage(repository.name.cluster);
-    // A number is ambiguous even for one customer, because each directory counts for itself.
-    if chosen.is_none() && found.windows(2).all(|pair| customer(&pair[0]) == customer(&pair[1])) {
-        // After a restore was undone, the newest backup is of the tenant that the operator has rejected.
-        // One tenant can have several directories, and the last one has its newest backup.
-        let of_own = found.iter().rposition(|(repository, _)| Some(repository.name.cluster) == own);
-        found = Vec::from_iter(of_own.map(|place| found.swap_remove(place)).or_else(|| found.pop()));
-    }
-    let is_foreign = |candidate: &Candidate| {
-        let is_named = chosen == Some(&candidate.1.name.to_string());
-        own.is_some_and(|own| lineage(own) != customer(candidate)) && !is_named
-    };
-    if found.len() > 1 || found.iter().any(is_foreign) {
-        let candidates = found.iter().map(|(repository, backup)| (repository.name.cluster, backup.name)).collect();
-        return Err(ChoiceError::Ambiguous { candidates, own });
-    }
-    found
-        .pop()
-        .ok_or_else(|| ChoiceError::NoBackup { chosen: chosen.map(str::to_owned), directory: directory.show("") })
+/// Whether this is the directory of the owner's scheduled backups.
+fn writes_to(owner: &Owner, repository: &Repository) -> bool {
+    let name = repository.name;
+    name.cluster == owner.id && name.branch.is_some_and(|branch| branch.number == owner.tokens.branch)
 }
 
 #[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used)]
-
-    use kontiki_backups::destination::Memory;
-
-    use super::*;
-    use crate::names::{Branch, RepositoryName};
-    use crate::repository::RECEIPT;
-
-    #[test]
-    fn the_newest_backup_of_a_tenant_is_chosen_from_all_its_directories() {
-        let whole: Arc<dyn Destination> = Arc::new(Memory::default());
-        let tenant = 7 << 32;
-        for (number, time) in [(1, 3_000), (2, 2_000)] {
-            let name = RepositoryName { cluster: tenant, branch: Some(Branch { lineage: tenant, number }) };
-            let repository = Repository::new(&directory_of(&whole, "shop"), name);
-            let backup = BackupName { number: 1, time, revision: 5, member: 1, timeline: None };
-            for extension in [SNAPSHOT, RECEIPT] {
-                repository.destination.write(&repository.backup_path(&backup, extension), b"content").unwrap();
-            }
-        }
-        let (_, backup) = choose(&whole, "shop", Some(tenant), None, &mut |_| ()).unwrap();
-        assert_eq!(backup.name.time, 3_000);
-    }
-}
+mod tests;

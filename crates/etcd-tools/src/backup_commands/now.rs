@@ -88,7 +88,7 @@ pub fn run(args: NowArgs) -> Result<(), Failure> {
     };
     let repository = repository_for(&destination, &header, &headers).map_err(Failure::caused_by)?;
     keys::check_command(&repository).map_err(Failure::caused_by)?;
-    let snapshot = Snapshot { header, estimate, timeline: None, last_change: None };
+    let snapshot = Snapshot { header, estimate, timeline: None, last_change: None, token: None };
     let backup = save::save(&repository, &snapshot, &mut source).map_err(Failure::caused_by)?;
     drop(progress);
     let file = save::shown(&repository, &backup.name);

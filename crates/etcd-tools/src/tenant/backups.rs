@@ -2,25 +2,33 @@
 
 use std::io;
 use std::path::Path;
-use std::sync::Arc;
 
-use kontiki_backups::destination::Destination;
 use kontiki_cli::Failure;
 use kontiki_cli::spool::SpoolFile;
 use kontiki_etcd_recovery::repository::{Backup, Repository, SNAPSHOT};
-use kontiki_etcd_recovery::{save, tenants};
+use kontiki_etcd_recovery::save;
+use kontiki_etcd_recovery::tenants::{Owner, TenantBackups};
+use serde_json::Value;
 
-/// The backup that `chosen` names, or the newest. `own` is the ID of the tenant that has the name now.
+/// The backup that `chosen` names, or the newest. `served` describes the tenant that has the name now.
 pub fn choose(
-    whole: &Arc<dyn Destination>,
-    name: &str,
-    own: Option<u64>,
+    backups: &TenantBackups,
+    served: Option<&Value>,
     chosen: Option<&str>,
 ) -> Result<(Repository, Backup), Failure> {
-    let mut warn = |file: String| {
-        eprintln!("WARNING: {file} belongs to a newer backup that is still being written or is incomplete")
-    };
-    tenants::choose(whole, name, own, chosen, &mut warn).map_err(Failure::caused_by)
+    if chosen.is_none() {
+        for file in backups.unfinished() {
+            eprintln!("WARNING: {file} belongs to a newer backup that is still being written or is incomplete");
+        }
+    }
+    backups.choose(served.and_then(owner).as_ref(), chosen).map_err(Failure::caused_by)
+}
+
+fn owner(tenant: &Value) -> Option<Owner> {
+    let id = u64::from_str_radix(tenant["id"].as_str()?, 16).ok()?;
+    // Release 0.1.2 issues no tokens.
+    let tokens = serde_json::from_value(tenant["backup_tokens"].clone()).unwrap_or_default();
+    Some(Owner { id, tokens })
 }
 
 /// Verifies a backup, and calls `read` with a plain file that has it.

@@ -31,13 +31,16 @@ pub const BACKUP_BRANCH_HEADER: &str = "kontiki-backup-branch";
 /// The headers that tell `kontiki backup now` where a snapshot belongs. etcd's messages have no field for that.
 pub(crate) fn headers(server: &Server) -> HeaderMap {
     let Some(history) = server.store.history() else { return HeaderMap::new() };
-    let branch = u64::from(server.store.backups().branch.load(Relaxed));
+    let branch = match &server.tenant {
+        Some(scope) => scope.backup_branch(),
+        None => server.store.backups().branch.load(Relaxed),
+    };
     let header = |(name, number): (&'static str, u64)| {
         Some((HeaderName::from_static(name), HeaderValue::try_from(format!("{number:016x}")).ok()?))
     };
     let host = server.store.tenants().and_then(|tenants| tenants.running());
     let tenants = host.map(|host| (TENANTS_HEADER, host.figures().serving)).filter(|(_, count)| *count > 0);
-    [(HISTORY_HEADER, history.get()), (BACKUP_BRANCH_HEADER, branch)]
+    [(HISTORY_HEADER, history.get()), (BACKUP_BRANCH_HEADER, u64::from(branch))]
         .into_iter()
         .chain(tenants)
         .filter_map(header)

@@ -119,6 +119,11 @@ impl Server {
 }
 
 impl Scope {
+    /// The number of the branch directory that holds the tenant's scheduled backups.
+    pub(crate) fn backup_branch(&self) -> u32 {
+        self.host.backup_tokens(self.tenant.record.id).branch
+    }
+
     /// The members as a tenant's clients see them: with their IDs, which responses name, and nothing else of the cluster.
     pub fn members(&self) -> Vec<rpc::Member> {
         let record = &self.tenant.record;

@@ -230,6 +230,7 @@ fn show_with_access(server: &Server, host: &Host, record: &Record, certificates_
     shown["endpoints"] = endpoints(host, record, &members);
     shown["certificate"] = format!("{CERTIFICATE_PREFIX}{}", record.name).into();
     shown["default_has_auth"] = server.store.auth_enabled().into();
+    shown["backup_tokens"] = json!(host.backup_tokens(record.id));
     shown["certificates_checked"] = certificates_checked.into();
     shown
 }

@@ -186,6 +186,7 @@ pub const ALL: &[(&str, &str)] = &[
     ("restores: refused", "a restore of the etcd store failed with a reason"),
     ("restores: cluster forced", "one member continued alone"),
     ("restores: cluster replaced", "a new cluster started from restored volumes"),
+    ("tenant restores: backup of a copy", "a copy of the cluster added a backup of a tenant"),
     ("tenant restores: cluster forced", "one member continued alone with its tenants"),
     ("tenant restores: replaced", "a tenant was replaced by its backup"),
     ("recovery: backup on top of another", "a range was restored from the layers of several backups"),

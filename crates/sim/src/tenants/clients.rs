@@ -131,6 +131,10 @@ impl Visit {
         let has_backups = self.world.lock().backups.is_some();
         match kind {
             _ if rests => {}
+            93 if has_backups => {
+                let record = self.host.find(&name).await.ok()?;
+                backups::write_as_copy(&mut self.world.lock(), &self.host, &record, self.random.next_u64() as u32)?;
+            }
             94..97 if has_backups && number >= LASTING => self.restore(name).await?,
             97.. if has_backups => self.change_settings(&name, format!("t{any}")).await?,
             0..8 => {
@@ -193,7 +197,7 @@ impl Visit {
     /// Replaces a tenant by its newest backup.
     async fn restore(&mut self, name: String) -> Option<()> {
         let former = self.host.find(&name).await.ok()?;
-        let snapshot = backups::fetch(&self.world, &self.spawner, self.random.next_u64(), &former).await?;
+        let snapshot = backups::fetch(&self.world, &self.spawner, self.random.next_u64(), &self.host, &former).await?;
         let header = *snapshot.header();
         // Otherwise this would be the operator's mistake of restoring one customer's data for another.
         self.host.find(&name).await.ok().filter(|now| now.id == former.id)?;

@@ -5,6 +5,7 @@
 //!
 //! In the profile `tenant-recovery`, the members also run the production code for backups, and the administrator replaces
 //! tenants by restores, and changes their quotas and admissions. In some runs, the cluster is forced after a lost quorum.
+//! A copy of the cluster occasionally writes to the same backup destination.
 
 mod backups;
 mod clients;

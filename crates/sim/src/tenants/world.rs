@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use kontiki_etcd_recovery::names::{BackupName, RepositoryName};
 use kontiki_lincheck::{Operation, RegisterInput, RegisterOutput};
 use kontiki_raft::NodeId;
 use kontiki_store::TokenText;
@@ -61,6 +62,8 @@ pub struct World {
     pub served_after_end: Option<String>,
     /// The settings of the backups, if the members make any.
     pub backups: Option<Backups>,
+    /// The backups that a copy of the cluster has added.
+    pub backups_of_copy: BTreeSet<(RepositoryName, BackupName)>,
     /// The values of acknowledged writes, by their tenant and their revision.
     pub written: BTreeMap<(u64, i64), String>,
     /// How a restored tenant differs from the one that was backed up.

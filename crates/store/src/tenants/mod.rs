@@ -9,8 +9,10 @@
 //! | `host` | opens the tenants' engine, and finds a tenant for a client |
 //! | `admin` | creates, changes and deletes tenants |
 //! | `plan` | the transactions in the directory that do so |
+//! | `copying` | waits until a restored tenant has enough replicas to be served |
 //! | `fences` | ends a tenant's service in its own log, before a change takes access away |
 //! | `ports` | assigns ports, and keeps them when a member's range changes |
+//! | `backups` | records the tokens that identify a tenant's own backups |
 //! | `follower` | follows the directory, and creates and removes replicas as it says |
 //! | `membership` | gives every group the members of the cluster |
 //! | `housekeeping` | the one timer of all tenants, and their budget of memory |
@@ -23,6 +25,8 @@
 //! This module is internal to the program `kontiki`: its items can change in any version.
 
 mod admin;
+mod backups;
+mod copying;
 mod error;
 mod fences;
 mod files;
@@ -39,6 +43,7 @@ mod slot;
 mod tenancy;
 mod unfinished;
 
+pub use crate::backup_tokens::{BackupToken, BackupTokens};
 pub use crate::catalog::{Limits, NAME_BYTES_MAX, Record, State, lineage};
 pub use admin::{Change, Port, Replace, Which};
 pub use error::{TenantError, check_name};

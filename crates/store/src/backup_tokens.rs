@@ -1,0 +1,83 @@
+//! Tells a tenant's own backups from those that a copy of the cluster has written.
+//!
+//! A cluster whose data directories were copied has the same tenant IDs as the original, so both would write to the
+//! same backup directories. Before each scheduled backup, the cluster therefore commits a new token to its tenant
+//! directory, and stores that token with the backup. A copy issues different tokens from the moment it diverges.
+
+use serde::{Deserialize, Serialize};
+
+/// The number of tokens that are remembered. It covers the backups that several members can be writing at once.
+const REMEMBERED: usize = 16;
+
+/// Identifies one attempt to back up a tenant.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupToken {
+    /// Counts the attempts, starting at 1.
+    pub serial: u64,
+    /// A random number.
+    pub nonce: u32,
+}
+
+/// Where a cluster writes a tenant's backups, and the tokens that it has issued for them.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupTokens {
+    /// The number of the tenant's branch directory at the backup destination, starting at 1.
+    pub branch: u32,
+    /// The most recent tokens, oldest first.
+    issued: Vec<BackupToken>,
+}
+
+impl Default for BackupTokens {
+    fn default() -> BackupTokens {
+        BackupTokens { branch: 1, issued: Vec::new() }
+    }
+}
+
+impl BackupTokens {
+    /// Whether another cluster has issued this token. Tokens that are too old to be remembered count as this cluster's.
+    #[must_use]
+    pub fn is_foreign(&self, token: BackupToken) -> bool {
+        let is_forgotten = self.issued.first().is_some_and(|oldest| token.serial < oldest.serial);
+        !is_forgotten && !self.issued.contains(&token)
+    }
+
+    /// Adds the token for the next backup.
+    pub(crate) fn issue(&mut self, nonce: u32) -> BackupToken {
+        let serial = self.issued.last().map_or(1, |last| last.serial.saturating_add(1));
+        let token = BackupToken { serial, nonce };
+        self.issued.push(token);
+        if self.issued.len() > REMEMBERED {
+            self.issued.remove(0);
+        }
+        token
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn copies_recognize_their_common_past_but_not_each_other() {
+        let mut original = BackupTokens::default();
+        let common = original.issue(1);
+        let mut copy = original.clone();
+        let of_copy = copy.issue(2);
+        assert!(original.is_foreign(of_copy));
+        let of_original = original.issue(3);
+        assert!(original.is_foreign(of_copy) && copy.is_foreign(of_original));
+        assert!(!original.is_foreign(common) && !copy.is_foreign(common) && !original.is_foreign(of_original));
+        assert!(BackupTokens::default().is_foreign(common), "a copy from before the first backup");
+    }
+
+    #[test]
+    fn an_old_backup_stays_the_clusters_own_after_its_token_is_forgotten() {
+        let mut tokens = BackupTokens::default();
+        let first = tokens.issue(7);
+        for nonce in 0..100 {
+            tokens.issue(nonce);
+        }
+        assert_eq!(tokens.issued.len(), REMEMBERED);
+        assert!(!tokens.is_foreign(first));
+    }
+}
