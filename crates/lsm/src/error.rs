@@ -22,7 +22,8 @@ pub enum Error {
     },
     /// The manifest is whole, but of another release.
     #[error(
-        "{} has format version {found}, which this release cannot read: run the release that wrote it",
+        "{} has format version {found}, which this release cannot read: use the release of Kontiki that wrote this \
+         file",
         .path.display()
     )]
     Format {

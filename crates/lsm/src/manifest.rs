@@ -53,10 +53,10 @@ impl Manifest {
         match checked(file).or_else(|| checked(&file[file.len() / 2..])) {
             Some((FORMAT, body)) => {
                 let manifest = postcard::from_bytes(body).ok().filter(Manifest::is_consistent);
-                manifest.ok_or_else(|| damaged("the list of tables is invalid"))
+                manifest.ok_or_else(|| damaged("the manifest (the list of table files) is invalid"))
             }
             Some((found, _)) => Err(Error::Format { path: path.to_owned(), found }),
-            None => Err(damaged("both copies of the list of tables fail their checksums")),
+            None => Err(damaged("both copies of the manifest (the list of table files) fail their checksums")),
         }
     }
 

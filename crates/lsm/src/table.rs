@@ -223,7 +223,7 @@ impl Table {
             Mode::Verify => Ok(Block::default()),
             Mode::Merge if damage.is_abandoned || planted(bug::DAMAGE_MERGED_AWAY) => Ok(Block::default()),
             Mode::Cached | Mode::Once | Mode::Merge => {
-                Err(Error::Damaged { path, what: format!("at byte {offset}, {what}") })
+                Err(Error::Damaged { path, what: format!("{what} (byte offset {offset})") })
             }
         }
     }

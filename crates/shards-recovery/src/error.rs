@@ -14,7 +14,7 @@ pub enum BackupError {
     Destination(#[from] DestinationError),
     #[error("{path} {problem}")]
     File { path: String, problem: FileError },
-    #[error("{path} does not match what was written")]
+    #[error("{path} is corrupt: the data read back differs from the data that was written")]
     Altered { path: String },
     #[error("{path} is missing, but backup {backup} depends on it")]
     MissingLayer { path: String, backup: Timestamp },
@@ -27,12 +27,16 @@ pub enum BackupError {
         show(.0.physical())
     )]
     ChangesGone(Timestamp),
-    #[error("garbage collection removed some changes before they were saved, so a new backup will be taken")]
+    #[error(
+        "garbage collection removed some changes before they were saved to the change log, so a new backup will be \
+         taken"
+    )]
     ChangesCollected,
     #[error("all earlier backups have disappeared from the backup destination. Check that the destination is mounted")]
     BackupsGone,
     #[error(
-        "the backup destination has files dated up to {}, which is ahead of the cluster's timestamps. Check the clocks",
+        "the backup destination has files dated as late as {}, which is ahead of the cluster's current timestamp. \
+         Check the stores' clocks",
         show(.0.physical())
     )]
     FilesFromTheFuture(Timestamp),
@@ -42,8 +46,8 @@ pub enum BackupError {
     )]
     LayerNotShared { path: String },
     #[error(
-        "store {other} looked in {destination} but cannot see the files that store {writer} writes to its backup \
-         destination. All stores must use the same destination: a directory must be shared, for example over NFS"
+        "store {other} cannot see the files that store {writer} writes to the backup destination (store {other} uses \
+         {destination}). All stores must use the same destination: a directory must be shared, for example over NFS"
     )]
     NotShared { writer: StoreId, other: StoreId, destination: String },
     #[error(

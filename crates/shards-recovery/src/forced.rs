@@ -41,9 +41,12 @@ pub enum RecoveryError {
     Silent { store: StoreId, cause: Error },
     #[error("the disk of store {0} is not responding")]
     DiskHangs(StoreId),
-    #[error("store {store} holds a replica of range {range}, but is unknown to the store that was queried")]
+    #[error(
+        "store {store} holds a replica of range {range}, but the store that this command connected to has no record of \
+         store {store}"
+    )]
     UnknownMember { store: StoreId, range: RangeId },
-    #[error("none of the surviving stores known to the queried store has a replica of the placement service")]
+    #[error("no replica of the placement service was found on the surviving stores that this command could discover")]
     NoPlacement,
     #[error("the recovery is not making progress{}", .0.as_ref().map(|cause| format!(": {cause}")).unwrap_or_default())]
     Stuck(Option<Error>),

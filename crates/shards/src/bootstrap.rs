@@ -68,11 +68,11 @@ impl Standing {
     }
 
     fn check_bootstrap(&self, answers: &[(String, Result<Standing, String>)]) -> Result<(), String> {
-        let expected = |whom: &str, cluster: u64| {
+        let expected = |joiner: &str, cluster: u64| {
             format!(
-                "{whom} is expected by cluster {cluster}, but no store of that cluster in --join is responding: start \
-                 those stores, or list one that is running. To abandon that cluster, stop all its stores and empty \
-                 their data directories"
+                "cluster {cluster} expects {joiner} to be one of its stores, but no store of that cluster listed in \
+                 --join is responding: start those stores, or add a running one to --join. To abandon that cluster, \
+                 stop all its stores and empty their data directories"
             )
         };
         let (own, own_list) = match self {
@@ -86,8 +86,8 @@ impl Standing {
                 Ok(Standing::Empty { token, list }) if list == own_list => tokens.push(token),
                 Ok(Standing::Empty { list, .. }) => {
                     return Err(format!(
-                        "{address} also has an empty data directory, but has a different --join ({}): give every store \
-                         the same list, and include all the stores in it",
+                        "{address} also has an empty data directory, but was started with a different --join list \
+                         ({}): give every store the same list, and include all the stores in it",
                         list.join(",").escape_debug()
                     ));
                 }
@@ -134,11 +134,11 @@ mod tests {
         for (own, third, words) in [
             (&b, Some(c.clone()), "waiting for a to bootstrap"),
             (&empty(4, "abc"), Some(c.clone()), "waiting for a to bootstrap"),
-            (&Standing::Expected(7), Some(c.clone()), "this store is expected by cluster 7"),
+            (&Standing::Expected(7), Some(c.clone()), "cluster 7 expects this store to be"),
             (&a, None, "c is silent"),
             (&a, Some(Standing::Starting), "c is starting"),
-            (&a, Some(Standing::Expected(7)), "c is expected by cluster 7"),
-            (&a, Some(empty(3, "bc")), "a different --join (b,c)"),
+            (&a, Some(Standing::Expected(7)), "cluster 7 expects c to be"),
+            (&a, Some(empty(3, "bc")), "a different --join list (b,c)"),
             (&a, Some(b.clone()), "each exactly once"),
         ] {
             let next = with(own, third);

@@ -54,8 +54,9 @@ pub fn of(cluster: &ClusterStatus, ranges: &[RangeInfo], restoring: bool) -> Vec
             Finding::problem(
                 "The placement service has lost quorum, so it cannot issue timestamps or move ranges.",
                 format!(
-                    "Start the stores that are down ({}). If they are running, they are partitioned from store {}, \
-                     which produced this report. If their disks are lost, run `kontiki ranges recover`.",
+                    "Start the stores that are down ({}). If they are already running, a network partition separates \
+                     them from store {}, which produced this report. If their disks are lost, run `kontiki ranges \
+                     recover`.",
                     list(&silent),
                     cluster.store
                 ),
@@ -132,8 +133,9 @@ pub fn with_marks(cluster: &ClusterStatus, ranges: &[RangeInfo], marks: &[Settin
         let (number, id) = (count(plain.len() as u64, "range"), first.descriptor.id);
         let finding = Finding::problem(
             format!(
-                "An API version 1 raw key is the start boundary of {number}, including range {id}. The cluster also \
-                 has transactions or keyspaces, and the TiKV clients that use them cannot decode such a boundary."
+                "The start key of {number}, including range {id}, is an API version 1 raw key. The cluster also holds \
+                 transactional data or keyspaces, and the TiKV clients that use those cannot decode such a range \
+                 boundary."
             ),
             format!(
                 "Remove each of these boundaries, for example with `kontiki ranges merge {id}`, or move the raw \

@@ -70,7 +70,8 @@ impl ForeignStores {
         let cause = seen.iter().rev().find(|(.., refuses)| *refuses).map(|(cause, ..)| cause);
         let cause = cause.map(|cause| format!(" {} {}", cause.what(), cause.advice())).unwrap_or_default();
         Some(format!(
-            "this store is rejecting clients, because they could mistake it for a store of another cluster.{cause}"
+            "this store is rejecting clients because of a conflict with another cluster: clients could be connecting \
+             to the wrong cluster.{cause}"
         ))
     }
 }

@@ -46,7 +46,10 @@ impl Service for WaitingStore {
 impl WaitingStore {
     fn reason(&self) -> String {
         let reason = &self.0.borrow().reason;
-        format!("this store is waiting for its cluster{}{reason}", if reason.is_empty() { "" } else { ": " })
+        format!(
+            "this store is waiting to join or bootstrap a cluster{}{reason}",
+            if reason.is_empty() { "" } else { ": " }
+        )
     }
 
     async fn call(&self, request: Request<RecvStream>, respond: SendResponse<Bytes>) {

@@ -173,7 +173,10 @@ pub struct Wait {
 pub enum KeyError {
     #[error("key {:?} is locked by transaction {}", .0.key, .0.start)]
     Locked(LockInfo),
-    #[error("transaction {start} conflicts on key {key:?} with transaction {other_start}, committed at {other_commit}")]
+    #[error(
+        "write conflict on key {key:?}: transaction {start} conflicts with transaction {other_start}, which committed \
+         at {other_commit}"
+    )]
     Conflict {
         key: Bytes,
         primary: Bytes,

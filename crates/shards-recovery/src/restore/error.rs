@@ -15,7 +15,7 @@ use crate::repository::Backup;
 
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
-    #[error("the cluster has no such backup, or no backup that old")]
+    #[error("no matching backup was found: the requested backup does not exist, or the requested time is too early")]
     NoSuchBackup { windows: Vec<Window> },
     #[error("the latest state cannot be restored: the change log from {} to {} is missing", time(*.end), time(*.next))]
     Gap { end: Timestamp, next: Timestamp },
@@ -38,7 +38,7 @@ pub enum RestoreError {
     NotEmpty(Occupant),
     #[error("the restore of a different backup has not finished ({})", .mark.escape_ascii())]
     OtherRestore { mark: Bytes },
-    #[error("another restore has taken over, so this restore did nothing")]
+    #[error("another restore has taken over the cluster, so this restore made no changes")]
     TakenOver,
     /// The cluster refuses clients.
     #[error("{0}")]
@@ -124,8 +124,8 @@ impl RestoreError {
                 )
             }
             RestoreError::NotSaved { windows, .. } => format!(
-                "{} If the requested time is recent, try again: changes reach the change log within seconds, but an \
-                 idle period can take up to a minute to be recorded.",
+                "{} If the requested time is recent, try again: changes reach the change log within seconds, but while \
+                 the cluster is idle, the log can lag by up to a minute.",
                 restorable(windows)
             ),
             RestoreError::UnusableBackup { earlier: None, .. } => {

@@ -171,7 +171,8 @@ pub async fn lead(cluster: &Cluster, range: RangeId, store: StoreId, wait: Wait)
         };
         if voters.iter().any(is_better) {
             let text = format!(
-                "the preferred zone for leaders is {}, so store {store} would hand leadership back immediately",
+                "the preferred zone for leaders is {}, so leadership would move away from store {store} again \
+                 immediately",
                 policy.leader_zones.join(", then ")
             );
             return Err(Failure::error(text).advising(Some(
@@ -265,7 +266,7 @@ pub async fn replicas(cluster: &Cluster, number: u64) -> Result<Answer, Failure>
     let mut text = format!("Each range will have {}.", count(number, "replica"));
     let serving = cluster.status.stores.iter().filter(|store| store.info.state == StoreState::Serving).count() as u64;
     if serving < number {
-        text += &format!(" The cluster currently has only {} to hold them.", count(serving, "store"));
+        text += &format!(" However, the cluster currently has only {}.", count(serving, "store"));
     }
     if number < 3 {
         text += " With fewer than 3 replicas, a range becomes unavailable when any one of its stores fails.";

@@ -40,8 +40,11 @@ pub async fn list(cluster: &Cluster, args: &SpanArgs, flags: &KeyFlags) -> Resul
         let _ = writeln!(text, "There are more locks: raise --limit, or start from a later key.");
     }
     if !report.silent.is_empty() {
-        let _ =
-            writeln!(text, "These stores did not report their waiting transactions: {}.", store_list(&report.silent));
+        let _ = writeln!(
+            text,
+            "The list of waiting transactions may be incomplete, because these stores did not report theirs: {}.",
+            store_list(&report.silent)
+        );
     }
     if report.locks.iter().any(|lock| lock.left_ms.is_none()) {
         let _ = writeln!(
@@ -118,9 +121,10 @@ pub async fn unlock(cluster: &Cluster, start: u64, force: bool) -> Result<Answer
         return Err(Failure::error(format!("transaction {start} is still alive")).advising(Some(advice.to_owned())));
     }
     let commit = commit_of(cluster, &resolved.lock).await?;
-    let fate =
-        commit.map_or("The transaction did not commit.".to_owned(), |at| format!("The transaction committed at {at}."));
-    let text = format!("Removed {} of transaction {start}. {fate}", count(resolved.removed, "lock"));
+    let outcome = commit.map_or("The transaction did not commit.".to_owned(), |at| {
+        format!("The transaction committed at timestamp {at}.")
+    });
+    let text = format!("Removed {} held by transaction {start}. {outcome}", count(resolved.removed, "lock"));
     let commit = commit.map(|at| at.to_string());
     Ok(Answer::new(text, json!({ "transaction": start.to_string(), "locks": resolved.removed, "commit": commit })))
 }
@@ -143,7 +147,7 @@ pub async fn unlock_expired(cluster: &Cluster) -> Result<Answer, Failure> {
     let mut ended = resolve(cluster, false, |lock| lock.start.physical().saturating_add(lock.ttl) < now).await?;
     ended.retain(|resolved| !resolved.is_alive);
     let locks: u64 = ended.iter().map(|resolved| resolved.removed).sum();
-    let text = format!("Removed {} of {}.", count(locks, "lock"), count(ended.len() as u64, "transaction"));
+    let text = format!("Removed {} held by {}.", count(locks, "lock"), count(ended.len() as u64, "transaction"));
     Ok(Answer::new(text, json!({ "transactions": ended.len(), "locks": locks })))
 }
 
@@ -185,8 +189,9 @@ pub async fn collect_garbage(cluster: &Cluster, keep: Duration, by_timestamps: b
     }
     if let Some(clocks) = behind {
         text += &format!(
-            "\nThe cluster's timestamps are {} ahead of the stores' clocks, so --keep was measured from the clock \
-             time. If the timestamps have been ahead for longer than --keep, use --by-timestamps.",
+            "\nThe cluster's timestamps are {} ahead of the stores' clocks, so --keep was counted back from wall-clock \
+             time. If the timestamps have been ahead for longer than --keep, pass --by-timestamps to count back from \
+             the latest timestamp instead.",
             duration(now.physical() - clocks)
         );
     }

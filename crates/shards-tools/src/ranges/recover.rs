@@ -36,7 +36,9 @@ pub async fn run(cluster: &Cluster, lost: &BTreeSet<StoreId>, accepts_loss: bool
         losses.clear();
         if let Err(error) = recovery.carry_out(&mut losses).await {
             // A second run no longer sees what the first has given up.
-            losses.iter().for_each(|loss| eprintln!("may already have been applied: {}", describe(cluster, loss)));
+            losses.iter().for_each(|loss| {
+                eprintln!("this recovery step may already have been applied: {}", describe(cluster, loss));
+            });
             return Err(failure(error));
         }
     }
@@ -75,14 +77,14 @@ fn describe(cluster: &Cluster, loss: &Loss) -> String {
     match loss {
         Loss::Decisions { store, last } => {
             format!(
-                "The placement service continues from the replica on store {store}. Changes to keyspaces, settings and \
-                 other cluster metadata after log entry {last} are lost."
+                "The placement service is recovered from the replica on store {store}. Changes to keyspaces, settings \
+                 and other cluster metadata after log entry {last} are lost."
             )
         }
         Loss::LatestWrites { range, span, store, last } => {
             format!(
-                "Range {range}, {}, continues from the replica on store {store}. Writes after log entry {last} are \
-                 lost.",
+                "Range {range} (keys from {}) is recovered from the replica on store {store}. Writes after log entry \
+                 {last} are lost.",
                 keys(span)
             )
         }

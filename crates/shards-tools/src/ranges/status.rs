@@ -158,7 +158,7 @@ pub async fn locate(cluster: &Cluster, key: &OsStr, flags: &KeyFlags) -> Result<
     // Near a bound, the two kinds of keys without a keyspace can be in different ranges.
     if flags.keyspace.is_none() && !flags.txn && !flags.raw_v1 && !range.descriptor.span.contains(&key) {
         let other = find(Form::plain()).await?.descriptor.id;
-        let _ = writeln!(text, "As an API version 1 raw key (--raw-v1), this key is in range {other}.");
+        let _ = writeln!(text, "If this is an API version 1 raw key (--raw-v1), it is in range {other} instead.");
     }
     Ok(Answer::new(text, json::range(&cluster.status, &range)))
 }

@@ -69,7 +69,8 @@ pub async fn prefer(cluster: &Cluster, wanted: &[String]) -> Result<Answer, Fail
         if cluster.status.balancing { "" } else { " Leaders will not move until you run `kontiki ranges balance on`." };
     let has_more_zones = !wanted.is_empty() && known.len() > cluster.status.replicas as usize;
     let partly = if has_more_zones {
-        " There are more zones than replicas, so this applies only to ranges that have a replica in a preferred zone."
+        " There are more zones than replicas, so the preference applies only to ranges that have a replica in a \
+         preferred zone."
     } else {
         ""
     };

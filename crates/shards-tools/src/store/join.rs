@@ -55,7 +55,8 @@ impl Contacts {
         let mut urls = urls.collect::<Result<Vec<Url>, String>>()?;
         if let Some(url) = urls.iter().find(|url| url.port == 0 || url.is_every_address()) {
             return Err(format!(
-                "--join {url}: no store can be reached at that address; use a store's --advertise address"
+                "--join {url}: a wildcard address or port 0 cannot be used to reach a store; use a store's --advertise \
+                 address"
             ));
         }
         urls.retain(|url| !ports.peer.is_at(url));

@@ -39,8 +39,8 @@ impl StoreLine {
         let is_key = |name: &str| name.strip_prefix("KONTIKI_").is_some_and(resembles_backup_key);
         if let Some((name, _)) = environment.iter().find(|(name, _)| is_key(name) && !name.starts_with(PREFIX)) {
             return Err(format!(
-                "the environment variable {name} is ignored, so backups would not be encrypted: rename it to \
-                 {PREFIX}BACKUP_AGE_KEY_FILE"
+                "`kontiki store` does not read the environment variable {name}, so backups would not be encrypted: \
+                 rename it to {PREFIX}BACKUP_AGE_KEY_FILE"
             ));
         }
         Ok((parse(&settings)?, settings.warnings))

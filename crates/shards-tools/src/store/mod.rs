@@ -48,8 +48,8 @@ const CANNOT_ENFORCE: &str = "this cluster has access control enabled, but this 
     Start it with --trusted-ca-file and a --cert-file that has a common name, and without --allow-plaintext. To \
     disable access control instead, first run `kontiki ranges access off`";
 
-const AFTER_PANIC: &str = "All acknowledged writes are on disk: restart the store. If the error recurs, replace it \
-    with a new store that has an empty data directory, and report this line as a bug";
+const AFTER_PANIC: &str = "All acknowledged writes are on disk: restart the store. If the error recurs, replace the \
+    store with a new one that has an empty data directory, and report this message as a bug";
 
 /// Runs a store until a signal or a failure ends it.
 pub fn run(line: &StoreLine) -> ExitCode {
@@ -171,7 +171,8 @@ async fn serve(args: &StoreArgs, schedule: Option<Schedule>) -> Result<(), Probl
         ended = &mut serving => {
             let reason = ended.unwrap_or_else(|error| Err(error.into())).err().map(|error| format!(": {error}"));
             std::mem::forget(node);
-            return Err(format!("clients can no longer be served at {address}{}", reason.unwrap_or_default()).into());
+            let reason = reason.unwrap_or_default();
+            return Err(format!("the client listener on {address} stopped unexpectedly{reason}").into());
         }
     };
     backup_host.stop();
@@ -211,7 +212,7 @@ fn prepare(args: &StoreArgs) -> Result<(NodeOptions, ServerOptions, Option<Arc<C
     let peer_tls = args.tls.for_peers(ports.peer.local.ip(), &ports.peer.url.host)?;
     if args.tls.allow_plaintext {
         tracing::warn!(
-            "--allow-plaintext admits connections without a certificate: remove the flag once all stores and clients \
+            "--allow-plaintext allows connections without a certificate: remove the flag once all stores and clients \
              have certificates"
         );
     }
@@ -231,8 +232,8 @@ fn prepare(args: &StoreArgs) -> Result<(NodeOptions, ServerOptions, Option<Arc<C
         (false, true) => Some(read()?),
         (false, false) => {
             tracing::info!(
-                "--join is ignored, because this store already belongs to a cluster; the list is used only to detect a \
-                 different cluster and to find stores that have moved"
+                "this store already belongs to a cluster, so --join is used only to find stores whose addresses have \
+                 changed and to detect stores of a different cluster"
             );
             read().ok()
         }

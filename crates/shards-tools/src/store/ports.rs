@@ -43,10 +43,10 @@ impl Ports {
         let peer = PEER.read(&args.peer_listen, args.peer_advertise.as_deref(), peer_tls)?;
         let overlap = |a: &Url, b: &Url| a.host == b.host || a.is_every_address() || b.is_every_address();
         if client.0.port != 0 && client.0.port == peer.0.port && overlap(&client.0, &peer.0) {
-            return Err(format!("--listen and --peer-listen both use port {}: each needs its own", peer.0.port));
+            return Err(format!("--listen and --peer-listen both use port {}: choose different ports", peer.0.port));
         }
         if client.1.has_same_address(&peer.1) {
-            return Err("--advertise and --peer-advertise are the same address: each needs its own".to_owned());
+            return Err("--advertise and --peer-advertise are the same address: choose different addresses".to_owned());
         }
         Ok((client, peer))
     }
@@ -115,7 +115,8 @@ pub fn address(flag: &str, text: &str, tls: bool, cert: &str) -> Result<Url, Str
         ("http", true) => return Err(wrong(&format!("--{cert} makes this port TLS-only; use https:// or host:port"))),
         ("https", false) => {
             return Err(wrong(&format!(
-                "https needs --{cert} and its key, and cannot be combined with --allow-plaintext"
+                "an https:// address requires --{cert} and the matching key file, and cannot be combined with \
+                 --allow-plaintext"
             )));
         }
         _ => return Err(wrong("expected host:port")),

@@ -47,7 +47,7 @@ impl Warning {
         match self {
             Warning::WrongClock { store, ahead_ms } => format!(
                 "The clock of store {store} is {} s {} cluster time. The cluster ignores this clock, and the store \
-                 leads only ranges that no other store can lead.",
+                 becomes the leader of a range only if no other store can.",
                 ahead_ms.unsigned_abs().saturating_add(500) / 1_000,
                 if *ahead_ms > 0 { "ahead of" } else { "behind" }
             ),
@@ -57,8 +57,8 @@ impl Warning {
                 by_ms.saturating_add(500) / 1_000
             ),
             Warning::Claimed { store, cluster, expected, address } => format!(
-                "Store {store} is using the address of store {expected} of another cluster ({cluster}), which is \
-                 contacting it from {address}."
+                "Store {store} is using the address of store {expected} of another cluster ({cluster}). That cluster \
+                 is trying to connect to this address from {address}."
             ),
             Warning::Replaced { store, address, cluster: Some(cluster) } => {
                 format!("A store of another cluster ({cluster}) is running at {address}, the address of store {store}.")
@@ -76,15 +76,18 @@ impl Warning {
                 )
             }
             Warning::RefusesClients { store } => {
-                format!("Store {store} refuses clients because they could mistake it for a store of another cluster.")
+                format!(
+                    "Store {store} refuses clients because of a conflict with another cluster: clients could be \
+                     connecting to the wrong cluster."
+                )
             }
             Warning::FilesGone { store } => format!(
                 "The files of store {store} were deleted or moved while it was running. The store can still read \
                  them, but it will soon reject new data and will not find them after a restart."
             ),
             Warning::EntriesLost { store, replicas } => format!(
-                "Store {store} is running, but its Raft log is corrupt or has missing files. {replicas} of its \
-                 replicas have stopped because no other store has the lost entries."
+                "Store {store} is running, but its Raft log is corrupt or has missing files. The store has stopped \
+                 {replicas} of its replicas, because no other store has the lost entries."
             ),
             Warning::ReplicasDiffer { store, range } => {
                 format!(
@@ -97,8 +100,9 @@ impl Warning {
             }
             Warning::RowsDamaged { store, ranges } => {
                 let named: Vec<String> = ranges.iter().take(RANGES_NAMED).map(RangeId::to_string).collect();
+                let noun = if ranges.len() == 1 { "range" } else { "ranges" };
                 let more = if ranges.len() > RANGES_NAMED { " and more" } else { "" };
-                format!("Store {store} has corrupt data on disk in range {}{more}.", named.join(", "))
+                format!("Store {store} has corrupt data on disk in {noun} {}{more}.", named.join(", "))
             }
         }
     }
@@ -125,8 +129,8 @@ impl Warning {
 
     fn action(&self) -> String {
         match self {
-            Warning::WrongClock { .. } => "Correct this store's clock. If it is already correct, fix the other \
-                                           stores' clocks instead, or restart the store if it is the only one."
+            Warning::WrongClock { .. } => "Correct this store's clock. If the clock is already correct, fix the other \
+                                           stores' clocks instead; in a single-store cluster, restart the store."
                 .to_owned(),
             Warning::ClocksDisagree { .. } => "Synchronize the clocks, for example with NTP.".to_owned(),
             Warning::Claimed { store, cluster, expected, .. } => format!(

@@ -97,7 +97,7 @@ pub enum FileError {
     LaterFormat,
     #[error("is not a backup manifest")]
     NotManifest,
-    #[error("is not the file that the backup originally wrote")]
+    #[error("is corrupt or was replaced: its contents do not match the backup's manifest")]
     Replaced,
 }
 

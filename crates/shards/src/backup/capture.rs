@@ -73,7 +73,10 @@ pub enum CaptureError {
     Closed(Closure),
     #[error("a transaction that started before the backup is still committing: see `kontiki ranges locks`")]
     Unresolved,
-    #[error("garbage collection advanced past the start of the backup: keep old versions for longer")]
+    #[error(
+        "the garbage collection safe point advanced past the backup's timestamp: keep old versions for longer \
+         (--gc-keep)"
+    )]
     Collected,
     #[error("the backup was aborted because {0}")]
     Discontinued(Discontinuity),

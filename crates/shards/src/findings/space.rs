@@ -14,7 +14,8 @@ pub(super) fn of(cluster: &ClusterStatus, ranges: &[RangeInfo], policy: &Policy)
         let (bytes, advice) = (
             Keyspace::bytes(keyspace.id, ranges),
             "Raise the quota with `kontiki ranges keyspace set NAME --quota`, or delete data. Data deleted by \
-             transactions remains as old versions; to remove them sooner, run the same command with a shorter --keep.",
+             transactions remains as old versions; to remove them sooner, shorten the retention period with `kontiki \
+             ranges keyspace set NAME --keep`.",
         );
         // This is what a quota is for, so the cluster is healthy.
         let what = if bytes > quota {
@@ -36,9 +37,12 @@ fn disagreement(cluster: &ClusterStatus, policy: &Policy) -> Option<Finding> {
     others.first()?;
     let what = match counts {
         Some(keep) => {
-            format!("old versions are kept for {}, the value set on these stores", duration(keep.as_millis() as u64))
+            format!(
+                "old versions are kept for {}, which is the value on the following stores",
+                duration(keep.as_millis() as u64)
+            )
         }
-        None => "old versions are not garbage-collected, because it is not set on these stores".to_owned(),
+        None => "old versions are not garbage-collected. The flag is not set on the following stores".to_owned(),
     };
     Some(
         Finding::note(

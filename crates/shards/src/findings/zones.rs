@@ -24,7 +24,7 @@ pub(super) fn of(cluster: &ClusterStatus, ranges: &[RangeInfo], policy: &Policy)
     if let Some((one, other)) =
         zones.iter().find_map(|zone| spellings.insert(zone.to_lowercase(), zone).zip(Some(zone)))
     {
-        let what = format!("{one:?} and {other:?} differ only in case, but are treated as two zones.");
+        let what = format!("The zone labels {one:?} and {other:?} differ only in case, but are treated as two zones.");
         found.push(
             Finding::note(what, "If they are the same zone, restart the stores with the same --zone.")
                 .see(sharded::ZONES),
@@ -71,7 +71,7 @@ pub fn survival(levels: &[Survival]) -> String {
         Some(level) if level == largest.level => format!("The cluster survives the loss of any one {}.", level.name()),
         Some(level) => {
             format!(
-                "The cluster survives the loss of any one {}, but not of {} {vital}.",
+                "The cluster survives the loss of any one {}, but not the loss of {} {vital}.",
                 level.name(),
                 largest.level.name()
             )

@@ -125,11 +125,12 @@ impl Health {
 
     /// Something runs at the address of a store, so starting it may not be what it needs.
     fn note_refusal(&mut self, id: StoreId, reason: &str) {
-        const ADVICE: &str =
-            "If the store is running, check its log, its address and its TLS flags before you touch its data.";
+        const ADVICE: &str = "If the store is running, check its log, its address and its TLS flags before you change \
+            or delete its data.";
         if self.conditions.get(&id) == Some(&Condition::Silent) {
             let what = format!(
-                "The client port of store {id} accepts connections but does not respond as that store: {}.",
+                "The client port of store {id} accepts connections, but the server there did not identify itself as \
+                 store {id}: {}.",
                 printable(reason)
             );
             self.findings.insert(0, Finding::problem(what, attach(ADVICE, sharded::STORE_DOWN)));
@@ -311,7 +312,10 @@ fn unequal_backups(checkups: &BTreeMap<StoreId, Checkup>) -> Option<Finding> {
         Some(_) => "different keys in --backup-age-key-file",
     };
     Some(Finding::problem(
-        format!("Store {other} has {what}, unlike store {best}, so backups may stop."),
+        format!(
+            "Unlike store {best}, store {other} has {what}. Backups may stop while store {other} leads the placement \
+             service."
+        ),
         attach("Start all stores with the same backup flags.", sharded::BACKUP_FAILING),
     ))
 }

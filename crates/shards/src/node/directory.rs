@@ -38,7 +38,10 @@ impl Directory {
         }
         let (log, tables) = (path.join("log"), path.join(TABLES));
         for Tightened { path, .. } in make_private(&[path, &log, &tables].map(|dir| Place { dir, with_files: true }))? {
-            tracing::warn!(path = %path.display(), "this path was readable by other users; removed their access");
+            tracing::warn!(
+                path = %path.display(),
+                "this path was accessible to other users; tightened its permissions"
+            );
         }
         RealDisk.create_dir_all(path).map_err(io("create", path))?;
         let lock = take_over(&RealDisk, path).map_err(|error| match error.kind() {
@@ -71,7 +74,7 @@ impl Directory {
         let needed = DATA.into_iter().chain([IDENTITY, TABLES]).map(|name| self.path.join(name)).collect();
         let problem =
             "the store's files were deleted or moved while it was running: run `kontiki ranges` for the next steps";
-        self.lock.watch(needed, problem).map_err(io("start a thread for", &self.path))
+        self.lock.watch(needed, problem).map_err(io("start a thread to monitor", &self.path))
     }
 
     /// Replaces the identity, atomically and durably.

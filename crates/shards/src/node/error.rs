@@ -51,9 +51,9 @@ pub enum NodeError {
     AddressTaken(String),
     /// An operator has removed the store.
     #[error(
-        "store {store} was removed from its cluster and cannot rejoin. Move {} out of the way. Keep that directory if \
-         the cluster went through a forced recovery without this store, because it may contain writes that the cluster \
-         lost. To add this machine as a new store, start it with an empty data directory and --join",
+        "store {store} was removed from its cluster and cannot rejoin. Move its data directory {} aside. Keep that \
+         directory if the cluster went through a forced recovery without this store, because it may contain writes \
+         that the cluster lost. To add this machine as a new store, start it with an empty data directory and --join",
         .dir.display()
     )]
     Removed {

@@ -113,26 +113,27 @@ impl Applicant<'_> {
     /// Checks that this store and another one can reach each other and the same clients, as far as their URLs show it.
     fn check_addresses(&self, other: &StoreInfo) -> Result<(), String> {
         let store = other.id;
-        for (own, theirs, whom, prefix) in [
+        for (own_url, other_url, callers, prefix) in [
             (self.peer_url, &other.peer_url, "other stores", "peer-"),
             (self.client_url, &other.client_url, "clients", ""),
         ] {
-            if is_secure(theirs) && !is_secure(own) {
+            if is_secure(other_url) && !is_secure(own_url) {
                 return Err(format!(
-                    "store {store} uses TLS for {whom} ({theirs}), but this store does not: set --{prefix}cert-file, \
-                     --{prefix}key-file and --{prefix}trusted-ca-file"
+                    "store {store} uses TLS for connections from {callers} ({other_url}), but this store does not: set \
+                     --{prefix}cert-file, --{prefix}key-file and --{prefix}trusted-ca-file"
                 ));
             }
-            if is_secure(own) && !is_secure(theirs) {
+            if is_secure(own_url) && !is_secure(other_url) {
                 return Err(format!(
-                    "this store uses TLS for {whom}, but store {store} does not ({theirs}): set --{prefix}cert-file \
-                     and --{prefix}key-file on all stores or on none"
+                    "this store uses TLS for connections from {callers}, but store {store} does not ({other_url}): set \
+                     --{prefix}cert-file and --{prefix}key-file on all stores or on none"
                 ));
             }
-            if is_loopback(own) && !is_loopback(theirs) {
+            if is_loopback(own_url) && !is_loopback(other_url) {
                 return Err(format!(
-                    "store {store} is at {theirs}, but this store would advertise the loopback address {own} to \
-                     {whom}: set --{prefix}listen or --{prefix}advertise to an address that other machines can reach"
+                    "store {store} is at {other_url}, but this store would advertise the loopback address {own_url} to \
+                     {callers}: set --{prefix}listen or --{prefix}advertise to an address that other machines can \
+                     reach"
                 ));
             }
         }
@@ -178,7 +179,7 @@ impl Applicant<'_> {
         let StoreInfo { id, peer_url, .. } = other;
         let problem = match Dialer::new(self.connector, None).ask_in_detail(peer_url, greeting::TIMEOUT).await {
             Ok(answer) if greeting::read(&answer, cluster, *id).is_some() => return Ok(()),
-            Ok(_) => "a different store or program is listening there".to_owned(),
+            Ok(_) => "a different store or another process is listening at that address".to_owned(),
             Err(error) if is_about_certificates(&error) => {
                 return Err(refused(format!(
                     "cannot establish a TLS connection to store {id} at {peer_url}: {error}. Check --peer-cert-file \

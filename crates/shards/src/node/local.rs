@@ -115,7 +115,8 @@ impl LocalCluster {
     pub async fn add(&mut self) -> Result<StoreId, NodeError> {
         let dir = self.dir.join(format!("store{}", self.stores.len() + 1));
         let listener = bind(&dir)?;
-        let client_url = format!("http://{}", listener.local_addr().map_err(io("open a port for", &dir))?);
+        let client_url =
+            format!("http://{}", listener.local_addr().map_err(io("open a listening port for the store in", &dir))?);
         let node = self.start_node(&dir, &client_url).await?;
         self.patiently("a new store did not become ready", node.until_ready()).await?;
         let store = node.store().id();
@@ -125,8 +126,8 @@ impl LocalCluster {
     }
 
     async fn start_node(&self, dir: &Path, client_url: &str) -> Result<Node, NodeError> {
-        let mut options =
-            NodeOptions::new(dir, client_url.to_owned(), bind(dir)?).map_err(io("open a port for", dir))?;
+        let mut options = NodeOptions::new(dir, client_url.to_owned(), bind(dir)?)
+            .map_err(io("open a listening port for the store in", dir))?;
         options.settings = self.settings;
         options.listen_before_founding = Duration::ZERO; // the system has just chosen the port
         options.log = kontiki_log::Options { segment_bytes: 1 << 20, reserve: false, ..options.log };
@@ -228,5 +229,5 @@ impl LocalCluster {
 }
 
 fn bind(dir: &Path) -> Result<TcpListener, NodeError> {
-    TcpListener::bind("127.0.0.1:0").map_err(io("open a port for", dir))
+    TcpListener::bind("127.0.0.1:0").map_err(io("open a listening port for the store in", dir))
 }

@@ -46,7 +46,7 @@ pub async fn identify(
 
 fn open_reception(options: &NodeOptions, directory: &Directory) -> Result<Reception, NodeError> {
     Reception::open(&options.peer_listener, options.peer_tls.as_ref())
-        .map_err(io("open the peer port for", directory.path()))
+        .map_err(io("open the peer port for the store in", directory.path()))
 }
 
 fn founder(because: &str) -> Identity {
@@ -137,7 +137,7 @@ impl Newcomer<'_> {
                 // A cluster may have called meanwhile.
                 NextStep::Found if self.reception.claim().is_none() && options.replaces.is_none() => {
                     return Ok(founder(
-                        "all stores listed in --join have empty data directories, and this store is the first of them",
+                        "all stores listed in --join have empty data directories, and this store is first in the list",
                     ));
                 }
                 NextStep::Found | NextStep::Join(_) => {}

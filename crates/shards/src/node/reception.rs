@@ -36,10 +36,10 @@ impl Claim {
         let Claim { cluster, store, address } = self;
         format!(
             "the data directory is empty, although this address belongs to store {store} of cluster {cluster}, and \
-             that cluster is contacting it from {address}. If that store's data still exists, mount it or correct \
-             --data-dir. If the data is lost, start this store with --join pointing to that cluster and --replace \
-             {store}. To bootstrap a new cluster here, stop the stores of the old cluster or choose different \
-             addresses, and empty the data directory"
+             that cluster is trying to connect to it from {address}. If that store's data still exists, mount it or \
+             correct --data-dir. If the data is lost, start this store with --join pointing to that cluster and \
+             --replace {store}. To bootstrap a new cluster here, stop the stores of the old cluster or choose \
+             different addresses, and empty the data directory"
         )
     }
 }

@@ -105,8 +105,8 @@ impl Node {
         refuse_twin(&store, &peer_url, peer_tls.as_ref(), &dir).await?;
 
         let port = PeerPort { listener: peer_listener, url: peer_url, tls: peer_tls };
-        let peers =
-            Peers::connect(port, identity, store.clone(), &inbox).map_err(io("open the peer port for", &dir))?;
+        let peers = Peers::connect(port, identity, store.clone(), &inbox)
+            .map_err(io("open the peer port for the store in", &dir))?;
         store.watch_connections(&peers.transport);
         let (transport, sender) = (Arc::clone(&peers.transport), Arc::clone(&peers.transport));
         let ending = watch::channel(None).0;
@@ -117,7 +117,7 @@ impl Node {
             if busy.is_busy() { sender.queue_batched(to, &frames) } else { sender.send_batched(to, &frames) }
         };
         let threads = Runtime::start_with(engine, inbox, send, clock, Arc::default(), failed);
-        let threads = threads.map_err(io("start the store's threads for", &dir))?;
+        let threads = threads.map_err(io("start the threads for the store in", &dir))?;
         let mut tasks: JoinSet<()> = tasks.into_iter().collect();
         if let Some(old) = replaces {
             tasks.spawn(join::remove_when_drained(store.clone(), old));
@@ -255,8 +255,8 @@ fn warn_of_long_pause(dir: &Path) {
         tracing::warn!(
             days,
             "according to this machine's clock, the store has been down for at least a day. If the clock is wrong, \
-             correct it and restart the store. In a single-store cluster, expired values are hidden immediately and \
-             deleted one hour after startup"
+             correct it and restart the store. In a single-store cluster, values whose TTL has expired according to \
+             this clock are hidden immediately and deleted one hour after startup"
         );
     }
 }
@@ -269,7 +269,7 @@ async fn on_thread<T: Send + 'static>(
 ) -> Result<T, NodeError> {
     let (sender, outcome) = oneshot::channel();
     let thread = std::thread::Builder::new().name("kontiki-open".to_owned());
-    thread.spawn(move || drop(sender.send(work()))).map_err(io("start a thread for", dir))?;
+    thread.spawn(move || drop(sender.send(work()))).map_err(io("start a thread for the store in", dir))?;
     let panicked =
         |_| NodeError::Failed { dir: dir.to_owned(), reason: "a panic occurred while opening the store".to_owned() };
     outcome.await.map_err(panicked)?

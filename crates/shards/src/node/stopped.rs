@@ -26,10 +26,10 @@ use crate::storage::meta::{self, Kind};
 use crate::storage::{RangeRows, Storage, foreign_log};
 
 const NOTHING: &str = "no action is needed: this is normal after a crash, and the store repairs it at the next start";
-const START: &str = "start the store: it either repairs this data from a second copy or no longer needs it. Monitor \
-    the disk, because it has already corrupted some data";
+const START: &str = "start the store: it will repair this data from a second copy, unless the data is no longer \
+    needed. Monitor the disk, because the corruption may indicate that it is failing";
 const FETCH: &str = "start the store while the other stores are running, so that it can fetch the missing data from \
-    them. If it holds the only replica, restore a backup (kontiki ranges backups restore). Monitor the disk";
+    them. If it holds the only replica, restore a backup with `kontiki ranges backups restore`. Monitor the disk";
 const REPLACE: &str = "do not start this store. Start a replacement with an empty data directory, --join and \
     --replace; it fetches the ranges from the other stores. If the other stores do not form a quorum, run `kontiki \
     ranges recover`";
@@ -219,12 +219,13 @@ fn check_state(storage: &Storage, report: &mut Report, progress: &mut dyn FnMut(
     for block in &damage {
         let hit = records.iter().filter(|(_, record)| record.is_damaged(std::slice::from_ref(block)));
         let ranges: Vec<String> = hit.map(|(id, _)| id.to_string()).collect();
-        let (rows, advice) = if ranges.is_empty() {
+        let (affected, advice) = if ranges.is_empty() {
             (String::new(), START)
         } else {
-            (format!(", affecting range {}", ranges.join(", ")), FETCH)
+            (format!(". Affected ranges: {}", ranges.join(", ")), FETCH)
         };
-        let what = format!("{}: {} at byte {}{rows}", block.path.display(), block.what, block.offset);
+        let what =
+            format!("{} is corrupt at byte offset {}: {}{affected}", block.path.display(), block.offset, block.what);
         report.findings.push((Severity::Repairable, what, advice));
     }
     if damage.is_empty() && storage.saved().findings() > 0 {

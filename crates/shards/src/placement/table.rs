@@ -294,7 +294,7 @@ impl Table {
             };
             let replicas = self.ranges.all().filter(needs).count();
             if replicas > 0 || store.state != StoreState::Draining {
-                return invalid(format!("store {id} has {replicas} replicas and is not drained: drain it first"));
+                return invalid(format!("store {id} is not drained (replicas remaining: {replicas}): drain it first"));
             }
         }
         self.set_store(StoreInfo { state, ..store }, rows);

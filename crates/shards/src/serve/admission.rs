@@ -48,7 +48,7 @@ impl Core {
         if has_voters(&self.placement) && self.replica(RangeId::FIRST).is_some_and(|first| has_voters(&first)) {
             let removal = Update::DeleteSettings(Span::only(FOUNDING_MARK));
             if let Err(error) = self.update(removal, self.now() + self.settings.election_timeout()).await {
-                tracing::debug!(%error, "cannot record bootstrap completion in the placement service");
+                tracing::debug!(%error, "cannot mark the cluster as bootstrapped in the placement service");
             }
         }
     }

@@ -61,7 +61,7 @@ impl Core {
             if let Some(event) = policy.discontinuity_after(position.resolved, span) {
                 *page = Err(Error::Invalid(format!(
                     "the change feed cannot continue from timestamp {}, because {event}. Read the keys again at a \
-                     later timestamp, and start a new change feed from that timestamp",
+                     timestamp after that event, and start a new change feed from the timestamp of that read",
                     position.resolved
                 )));
             } else if let Err(error) = &refreshed {

@@ -30,7 +30,7 @@ impl Core {
         Err(Error::Invalid(format!(
             "the keyspace is full: it holds {bytes} bytes, and its quota is {quota} bytes. Delete data, or ask an \
              administrator to raise the quota with `kontiki ranges keyspace set`. Data deleted by transactions takes \
-             up space for the retention period set by that command's --keep flag"
+             up space until the keyspace's retention period (--keep) has passed"
         )))
     }
 }

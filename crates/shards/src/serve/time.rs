@@ -14,7 +14,7 @@ impl Core {
     pub async fn known_time(&self, context: &RequestContext) -> Result<Time, Error> {
         self.wait_for(&self.compared, context.deadline, || self.time()).await.ok_or_else(|| {
             Error::Unavailable(format!(
-                "store {} cannot compare its clock with the other stores, so it cannot tell which values have expired: \
+                "store {} cannot compare its clock with the other stores, so it cannot tell which TTLs have expired: \
                  start the stores that are down",
                 self.id()
             ))

@@ -73,7 +73,7 @@ pub fn convert(
         Some([FORMAT, totals @ ..]) => decode(totals, "the header row").map_err(|fault| unusable(&fault, None))?,
         Some(other) => {
             let found = format!("unsupported format version {}", other.first().unwrap_or(&0));
-            return Err(unusable(&found, Some("run the release that wrote it")));
+            return Err(unusable(&found, Some("use the release of Kontiki that wrote this file")));
         }
     };
     tree.remove_orphans();
@@ -111,9 +111,8 @@ fn check_space(disk: &dyn Disk, path: &Path, row_bytes: u64, rows: u64) -> Resul
     let needed = row_bytes + row_bytes / 32 + 8 * rows + SPARE_BYTES;
     let Some(space) = disk.space(path).filter(|space| space.available < needed) else { return Ok(()) };
     let reason = format!(
-        "{} uses the format of an earlier release. Converting it temporarily needs {} MiB of free space, but the disk \
-         has only {} MiB. No data was changed: free up space and restart the store, or keep running the earlier \
-         release",
+        "{} uses the format of an earlier release. The conversion needs {} MiB of temporary disk space, but only {} \
+         MiB is free. No data was changed: free up space and restart the store, or keep running the earlier release",
         path.display(),
         needed.div_ceil(1 << 20),
         space.available >> 20

@@ -142,7 +142,9 @@ impl Storage {
             [] => None,
             [FORMAT, rest @ ..] => Some(decode(rest, "the storage area counter").map_err(|Fault(what)| unknown(what))?),
             [other, ..] => {
-                return Err(unknown(format!("unsupported row format {other}: run the release that wrote this data")));
+                return Err(unknown(format!(
+                    "unsupported row format {other}: use the release of Kontiki that wrote this data"
+                )));
             }
         };
         let storage = Storage {
@@ -191,8 +193,9 @@ impl Storage {
     /// An area without rows.
     pub fn new_area(&self) -> Result<Area, Fault> {
         let area = self.next_area.fetch_update(SeqCst, SeqCst, |area| area.checked_add(1));
-        area.map(Area)
-            .map_err(|_| Fault("the state file has run out of storage area IDs: replace this store".to_owned()))
+        area.map(Area).map_err(|_| {
+            Fault("this store has run out of internal storage IDs for new replicas: replace the store".to_owned())
+        })
     }
 
     /// The generation of the changes that are made now.

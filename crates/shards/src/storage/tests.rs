@@ -227,7 +227,7 @@ fn a_conversion_that_has_no_room_does_not_begin() {
     let disk = FaultyDisk::new(Arc::new(disk), 1);
     disk.full(Some(1 << 20));
     let refusal = open_on(disk.clone()).err().unwrap();
-    assert!(refusal.reason.contains("needs 2 MiB of free space") && !refusal.damaged, "{refusal}");
+    assert!(refusal.reason.contains("needs 2 MiB of temporary disk space") && !refusal.damaged, "{refusal}");
     assert!(disk.list(Path::new("/store/tables")).unwrap().is_empty());
     disk.full(Some(2 << 20));
     assert!(all_rows(&open_on(disk).unwrap()) == rows);

@@ -154,7 +154,7 @@ fn add_replicas(
             None if record.is_none_or(|record| record.applied == FIRST_STATE) => engine.orders().create(new),
             None => {
                 return Err(lost(&format!(
-                    "the log of range {id} is missing, although the state file contains that range"
+                    "the log of range {id} is missing, although the store has data for that range"
                 )));
             }
             log => {

@@ -253,7 +253,10 @@ impl Store {
     async fn salvage(&self, id: RangeId, bounds: Bounds, source: RangeId) -> Result<(), Error> {
         let source = self.read_source(source).await?;
         if !source.record.bounds.span.covers(&bounds.span) {
-            return Err(Error::Invalid("the replica being salvaged changed during the recovery: try again".to_owned()));
+            return Err(Error::Invalid(
+                "the outdated replica that the keys are being recovered from changed during the recovery: try again"
+                    .to_owned(),
+            ));
         }
         let replica = self.register(id)?;
         // From here on nothing may wait, because a caller that gave up would leave the range registered and never started.
@@ -287,7 +290,10 @@ impl Store {
         let replica = Arc::new(Replica::new(id, FIRST_INCARNATION, None, self.0.now()));
         let mut registry = self.0.registry();
         if registry.replicas.contains_key(&id) || registry.removed.contains(&id) {
-            return Err(Error::Invalid(format!("store {} already has range {id}", self.id())));
+            return Err(Error::Invalid(format!(
+                "cannot create range {id} on store {}: the range ID is already in use",
+                self.id()
+            )));
         }
         registry.replicas.insert(id, Arc::clone(&replica));
         Ok(replica)

@@ -12,7 +12,7 @@ pub async fn run(core: Arc<Core>) {
         let policy = core.policy();
         for record in policy.discontinuities.iter().filter(|record| record.is_unfinished()) {
             if let Err(error) = close(&core, record).await {
-                tracing::debug!(%error, "cannot record the end of an interrupted range deletion; will retry");
+                tracing::debug!(%error, "cannot mark an interrupted DeleteRange operation as finished; will retry");
             }
         }
     }

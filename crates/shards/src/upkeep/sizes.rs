@@ -155,9 +155,9 @@ async fn meet(core: &Core, replica: Arc<Replica>, need: Need, until: Duration) {
                         tracing::warn!(
                             range = replica.id.0,
                             bytes = found.bytes,
-                            "cannot split the range: its API version 1 raw keys share their first eight bytes, and a \
-                             boundary between them would break the cluster's other clients. Move these keys to a \
-                             keyspace or to a separate cluster"
+                            "cannot split the range: its API version 1 raw keys all have the same eight-byte prefix, \
+                             and clients that use transactions or keyspaces could not decode a range boundary between \
+                             these keys. Move these keys to a keyspace or to a separate cluster"
                         );
                     }
                 }
@@ -169,6 +169,6 @@ async fn meet(core: &Core, replica: Arc<Replica>, need: Need, until: Duration) {
     }
     .await;
     if let Err(error) = met {
-        tracing::debug!(range = replica.id.0, %error, "cannot measure, split or merge the range");
+        tracing::debug!(range = replica.id.0, %error, "cannot check the size of the range, or split or merge it");
     }
 }

@@ -175,11 +175,11 @@ impl<'s> Session<'s> {
         self.rights.iter().flat_map(|rights| rights.keyspaces())
     }
 
-    pub(crate) fn denied(&self, what: &str) -> Denied {
+    pub(crate) fn denied(&self, action: &str) -> Denied {
         Denied(match self.name {
             Some(name) => {
                 format!(
-                    "permission denied: the certificate {name:?} may not {what}. An administrator can grant \
+                    "permission denied: the certificate {name:?} may not {action}. An administrator can grant \
                      permissions with `kontiki ranges access grant`"
                 )
             }

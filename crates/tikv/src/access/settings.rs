@@ -75,7 +75,13 @@ impl Session<'_> {
         if is_store(self, policy, name) || policy.rights.get(name).is_some_and(|rights| rights.allow(Right::Steer)) {
             return Ok(());
         }
-        let advice = if was_open { "grant it --steer first" } else { "ask another administrator to make this change" };
-        Err(format!("after this change, your certificate {name:?} could not administer the cluster: {advice}"))
+        let advice = if was_open {
+            "first grant it the permission with `kontiki ranges access grant --steer`"
+        } else {
+            "ask another administrator to make this change"
+        };
+        Err(format!(
+            "after this change, your certificate {name:?} would not be allowed to administer the cluster: {advice}"
+        ))
     }
 }

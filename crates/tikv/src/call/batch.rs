@@ -83,7 +83,9 @@ fn unpack(message: Message) -> Result<(BatchCommandsRequest, Option<Arc<grpc::Ch
     let batch: BatchCommandsRequest = grpc::decode(message.bytes)?;
     let (requests, ids) = (batch.requests.len(), batch.request_ids.len());
     if requests != ids {
-        return Err(Status::invalid_argument(format!("the batch has {requests} requests, but {ids} IDs")));
+        return Err(Status::invalid_argument(format!(
+            "the batch must have one ID per request (requests: {requests}, IDs: {ids})"
+        )));
     }
     Ok((batch, message.charge.map(Arc::new)))
 }

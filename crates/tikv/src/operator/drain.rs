@@ -66,7 +66,7 @@ pub fn check_room(status: &ClusterStatus, store: StoreId) -> Result<(), Finding>
     let (wanted, left) = (count(status.replicas, "replica"), count(others, "serving store"));
     let lower = if others > 0 { format!(", or run `kontiki ranges replicas {others}`") } else { String::new() };
     let later = if is_up(status, store) {
-        " A store that has been down for several seconds can be drained without this step."
+        " This is not required for draining a store that has been down for several seconds."
     } else {
         ""
     };

@@ -41,7 +41,7 @@ impl Connection {
             let plain = TcpStream::connect(address.socket()).await.map_err(|error| error.to_string())?;
             plain.set_nodelay(true).map_err(|error| error.to_string())?;
             if !address.tls {
-                return handshake(Box::new(plain), "if it uses TLS, connect with https:// and --cacert").await;
+                return handshake(Box::new(plain), "if the server uses TLS, connect with https:// and --cacert").await;
             }
             let system;
             let connector = match tls {
@@ -52,7 +52,7 @@ impl Connection {
                 }
             };
             let secure = connector.connect(address.socket().0, plain, OPEN_TIMEOUT).await;
-            let hint = "if it requires a client certificate, pass one that it trusts with --cert and --key";
+            let hint = "if the server requires a client certificate, pass a trusted one with --cert and --key";
             handshake(Box::new(secure.map_err(|error| error.to_string())?), hint).await
         };
         let sender =

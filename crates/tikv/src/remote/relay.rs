@@ -55,7 +55,8 @@ impl Relay {
         let (mut head, body) = request.into_parts();
         head.headers.remove(&FORWARDED_HOST); // so a call makes one hop at most
         let opening = async {
-            head.uri = format!("{to}{}", head.uri.path()).parse().map_err(|_| "the path is not valid".to_owned())?;
+            head.uri =
+                format!("{to}{}", head.uri.path()).parse().map_err(|_| "the request path is not valid".to_owned())?;
             self.0.connection(&to).await?.begin(Request::from_parts(head, ())).await
         };
         let (response, mut sending) = match opening.await {

@@ -32,7 +32,7 @@ pub(super) async fn range(server: &Session<'_>, request: rpc::RangeRequest) -> R
 
 pub(super) async fn put(server: &Session<'_>, request: rpc::PutRequest) -> Result<rpc::PutResponse, Status> {
     if request.lease != 0 || request.prev_kv || request.ignore_value || request.ignore_lease {
-        return Err(unsupported("leases, or puts that use the previous value"));
+        return Err(unsupported("leases, or the Put options prev_kv, ignore_value and ignore_lease"));
     }
     span(&request.key, &[])?;
     let revision = number(server, Placement::PutSetting(request.key, request.value)).await?;

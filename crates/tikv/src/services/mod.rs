@@ -202,7 +202,7 @@ fn check_addressee(server: &Server, to: envelope::Addressee) -> Result<(), Error
 fn health(server: &Server, request: &HealthCheckRequest) -> Result<HealthCheckResponse, Status> {
     let name = &request.service;
     if !name.is_empty() && !Method::ALL.iter().any(|method| method.names().0 == name) {
-        return Err(Status::not_found(format!("there is no service {name:?}")));
+        return Err(Status::not_found(format!("unknown gRPC service {name:?}")));
     }
     let status = if server.store.refusal().is_some() { ServingStatus::NotServing } else { ServingStatus::Serving };
     Ok(HealthCheckResponse { status: status.into() })

@@ -42,8 +42,8 @@ pub(super) fn mismatch() -> Error {
 pub(super) fn check_bounds(server: &Session<'_>, bounds: &[Bytes]) -> Result<(), Error> {
     // A split drops what follows an encoded key.
     if bounds.iter().any(|bound| !bound.is_empty() && key::decode(bound).is_none()) && server.store.has_encoded_keys() {
-        let text = "cannot split at an API version 1 raw key: the cluster has transactions or keyspaces, whose clients \
-            cannot decode such a boundary. Split at encoded keys instead";
+        let text = "cannot split at an API version 1 raw key: the cluster holds transactional data or keyspaces, and \
+                    the clients that use those cannot decode such a boundary. Split at encoded keys instead";
         return Err(Error::Invalid(text.into()));
     }
     Ok(())

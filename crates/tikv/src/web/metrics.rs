@@ -218,8 +218,8 @@ fn warnings(text: &mut Text, store: &Store) {
         ),
         (
             "sees_other_cluster",
-            "1 if an address or a --join entry mixes this cluster up with another cluster or an empty store, otherwise \
-             0.",
+            "1 if this store has detected an address or --join conflict with another cluster or with a store that has \
+             an empty data directory, otherwise 0.",
             any(&Warning::is_about_other_cluster),
         ),
         (

@@ -56,9 +56,9 @@ async fn route(server: &Server, request: &Request<Bytes>) -> Result<Response<Byt
         if server.console {
             return console::respond(server, request).await;
         }
-        let why =
+        let reason =
             if server.console { "this binary was built without the console" } else { "it is disabled by --no-console" };
-        return Err(Refusal::new(StatusCode::NOT_FOUND, format!("this store has no console: {why}")));
+        return Err(Refusal::new(StatusCode::NOT_FOUND, format!("this store has no console: {reason}")));
     }
     if path == "/pd/api/v2/keyspaces" {
         return pd::create_keyspace(server, request).await;

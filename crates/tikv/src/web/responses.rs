@@ -23,7 +23,7 @@ impl Refusal {
     }
 
     pub(super) fn not_found() -> Refusal {
-        Refusal::new(StatusCode::NOT_FOUND, "there is nothing at this path")
+        Refusal::new(StatusCode::NOT_FOUND, "the requested path was not found")
     }
 
     pub(super) fn unexpected() -> Refusal {

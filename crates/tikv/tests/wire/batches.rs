@@ -119,7 +119,10 @@ async fn a_bad_command_fails_alone() {
     batches.send(0, vec![command(39, &GetHealthFeedbackRequest::default())]);
     assert_eq!(batches.1.message().await.unwrap().unwrap().health_feedback.unwrap().store_id, FIRST.0);
     batches.0.send(BatchCommandsRequest { requests: vec![], request_ids: vec![1] }).unwrap();
-    assert_eq!(batches.1.message().await.unwrap_err().message(), "the batch has 0 requests, but 1 IDs");
+    assert_eq!(
+        batches.1.message().await.unwrap_err().message(),
+        "the batch must have one ID per request (requests: 0, IDs: 1)"
+    );
 }
 
 #[tokio::test]

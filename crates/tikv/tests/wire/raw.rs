@@ -86,7 +86,9 @@ async fn a_batch_has_one_time_to_live_or_one_for_each_key() {
     let Served { wire, .. } = &Served::start(1).await;
     put_letters(wire, "ab", vec![1000]).await;
     put_letters(wire, "cd", vec![0, 2000]).await;
-    assert!(put_letters(wire, "efg", vec![1, 2]).await.error.contains("2 TTLs for 3 key-value pairs"));
+    assert!(
+        put_letters(wire, "efg", vec![1, 2]).await.error.contains("2 TTLs, but the number of key-value pairs is 3")
+    );
     for (key, thousands) in [("b", Some(1)), ("c", Some(0)), ("d", Some(2)), ("e", None)] {
         let request = RawGetKeyTtlRequest { context: wire.context("").await, key: key.into(), cf: String::new() };
         let response: RawGetKeyTtlResponse = wire.kv("RawGetKeyTTL", request).await;

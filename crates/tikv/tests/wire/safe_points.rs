@@ -89,5 +89,5 @@ async fn the_barrier_of_a_keyspace_holds_only_its_keys_and_gives_it_ranges_of_it
 
     let delete = DeleteGcBarrierRequest { barrier_id: "export".into(), ..Default::default() };
     let refusal = wire.call::<DeleteGcBarrierResponse>("/pdpb.PD/DeleteGCBarrier", delete).await.unwrap_err();
-    assert!(refusal.message().contains("was set for other keys"), "{refusal}");
+    assert!(refusal.message().contains("was set with a different key scope"), "{refusal}");
 }

@@ -20,9 +20,10 @@ pub(super) fn acquire(
         return Err(KeyError::TooOld { at: request.start, safe_point }.into());
     }
     if request.only_if_exists && !request.values {
-        return Err(
-            KeyError::Invalid("a request that locks only existing keys must also request their values".into()).into()
-        );
+        return Err(KeyError::Invalid(
+            "a lock request that sets lock_only_if_exists must also set return_values".into(),
+        )
+        .into());
     }
     let results = request.keys.iter().map(|(key, absent)| acquire_key(batch, &Entry::new(rows, key), request, *absent));
     results.collect::<Result<_, _>>().map(Reply::Acquired)

@@ -69,7 +69,7 @@ pub fn check(path: &Path) -> Result<Answer, Failure> {
 pub(super) fn describe(sentence: &str, path: &Path, head: &Head, totals: Totals) -> Answer {
     let ranges = head.bounds.len() as u64 + 1;
     let text = format!(
-        "{sentence}\nIt contains cluster {} as of {}: {} ({}) in {}, and {}.",
+        "{sentence}\nIt contains the data of cluster {} as of {}: {} ({}) in {}, and {}.",
         head.cluster,
         time(head.timestamp),
         count(totals.rows, "row"),

@@ -102,7 +102,9 @@ impl<W: Write> Writer<W> {
 
     fn frame(&mut self, kind: u8, content: &[u8]) -> io::Result<()> {
         if content.len() > FRAME_BYTES_MAX {
-            return Err(io::Error::other("a store sent more rows at once than the backup format allows"));
+            return Err(io::Error::other(
+                "a store sent a batch of rows that exceeds the size limit of the backup format",
+            ));
         }
         let start = [&[kind][..], &(content.len() as u32).to_be_bytes()].concat();
         self.checksum = crc32c::crc32c_append(crc32c::crc32c_append(self.checksum, &start), content);

@@ -35,7 +35,7 @@ pub async fn save(cluster: &Cluster, path: &Path) -> Result<Answer, Failure> {
     let part = temporary(path, directory).map_err(failed)?;
     if is_snapshot(path) || is_live_data(path) {
         let text = format!(
-            "{} is a snapshot of `kontiki server` or part of a data directory, so it was not replaced",
+            "refusing to overwrite {}: it is a snapshot of the etcd store or part of a data directory",
             name(path)
         );
         return Err(Failure::error(text).advising(Some("Choose another file name.".to_owned())));
@@ -45,7 +45,7 @@ pub async fn save(cluster: &Cluster, path: &Path) -> Result<Answer, Failure> {
     let other = cluster_with_rows(path).filter(|other| *other != head.cluster);
     if totals.rows == 0 && other.is_some() {
         let text = format!(
-            "this cluster is empty and {} is a backup of another cluster, so the file was not replaced",
+            "refusing to overwrite {}: it is a backup of another cluster, and this cluster is empty",
             name(path)
         );
         let advice =

@@ -43,8 +43,8 @@ pub async fn list(all: Vec<Catalog>) -> Result<Answer, Failure> {
             let start = show(start.physical());
             let _ = writeln!(
                 text,
-                "A new timeline started at {start}, beginning a separate series of backups. Restoring to a later time \
-                 may omit writes made before then."
+                "A new timeline started at {start}, beginning a separate series of backups. A restore to a point on \
+                 the new timeline might not include all writes from the previous timeline."
             );
         }
         let _ = writeln!(text, "The data can be restored {}.\n", Window::describe_all(&found.windows()));
@@ -72,9 +72,9 @@ pub async fn verify(all: Vec<Catalog>, reads_all: bool) -> Result<Answer, Failur
         let Verification { files, problems } = host.unblock(read).await.map_err(restore_failed)?;
         let problems: Vec<String> = problems.iter().map(ToString::to_string).collect();
         problems.iter().for_each(|problem| _ = writeln!(text, "PROBLEM {}", printable(problem)));
-        let verdict =
+        let summary =
             if problems.is_empty() { "all intact".to_owned() } else { count(problems.len() as u64, "problem") };
-        let _ = writeln!(text, "Cluster {cluster}: {} read, {verdict}.", count(files, "file"));
+        let _ = writeln!(text, "Cluster {cluster}: {} read, {summary}.", count(files, "file"));
         if problems.is_empty() {
             // No file shows that later ones are gone, but whoever reads the time can see it.
             let _ = writeln!(text, "The data can be restored {times}.");
@@ -83,10 +83,10 @@ pub async fn verify(all: Vec<Catalog>, reads_all: bool) -> Result<Answer, Failur
         clusters.push(json!({ "cluster": cluster.to_string(), "files": files, "problems": problems }));
     }
     let advice = "The problems are listed above. If an encryption key is missing, pass it with --age-key-file. If a \
-        file is corrupt or missing, run `kontiki ranges backups now --full`, because incremental backups depend on the \
-        files of earlier backups. The full backup protects the data from then on; --all keeps reporting the problem \
-        until the older backups expire. If the cluster is lost, `kontiki ranges backups restore` reports what can \
-        still be restored.";
+                  file is corrupt or missing, run `kontiki ranges backups now --full`, because incremental backups \
+                  depend on the files of earlier backups. The new full backup does not depend on those files, but \
+                  verifying with --all will keep reporting the problem until the older backups expire. If the cluster \
+                  is lost, `kontiki ranges backups restore` reports what can still be restored.";
     let failure = (!is_intact)
         .then(|| Failure::error("verification failed: some data cannot be restored").advising(Some(advice.to_owned())));
     Ok(Answer::new(text, json!({ "intact": is_intact, "clusters": clusters })).failing(failure))

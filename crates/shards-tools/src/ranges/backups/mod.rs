@@ -29,8 +29,8 @@ pub async fn run(command: &Command, connection: &Connection) -> Result<Answer, F
         Command::Restore { source, moment, keyspace } => {
             if keyspace.replace && moment.time.is_none() && moment.backup.is_none() {
                 let advice =
-                    "Without either flag, the latest state would be restored, which is what the keyspace already \
-                     contains, even if an earlier restore emptied it."
+                    "Without either flag, the keyspace would be restored to its latest state, which would change \
+                     nothing. If an earlier restore emptied the keyspace, it would stay empty."
                         .to_owned();
                 return Err(Failure::arguments("--replace needs --time or --backup").advising(Some(advice)));
             }

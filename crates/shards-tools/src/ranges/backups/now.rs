@@ -53,7 +53,7 @@ pub async fn run(
         let now = Order::Now { number: host.entropy.draw(), is_full, keep };
         let outcome =
             orders::give(&host, &cluster.client, cluster.status.store, &now, &|done| progress.reach(done)).await;
-        let advice = "To have this command write the backup instead of the stores, pass --to.".to_owned();
+        let advice = "To write the backup from this machine rather than from the stores, pass --to.".to_owned();
         let Outcome::Made(made) = outcome.map_err(|problem| restore_failed(problem).advising(Some(advice)))? else {
             return Err(unexpected());
         };

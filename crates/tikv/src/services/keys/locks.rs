@@ -30,7 +30,11 @@ impl RangeCall for pb::PessimisticLockRequest {
 
     fn operation(&mut self, context: &Context) -> Result<Operation, Error> {
         if let Some(other) = self.mutations.iter().find(|mutation| mutation.op != i32::from(Op::PessimisticLock)) {
-            let text = format!("operation {} is not PessimisticLock, and shared locks are not supported", other.op);
+            let text = format!(
+                "a pessimistic lock request cannot have operation {}: use PessimisticLock (shared locks are not \
+                 supported)",
+                other.op
+            );
             return Err(Error::Invalid(text));
         }
         known::<WakeUpMode>(self.wake_up_mode, "wake-up mode")?;

@@ -87,7 +87,8 @@ impl RangeCall for pb::RawBatchPutRequest {
         if ttls.len() > 1 && ttls.len() != pairs.len() {
             let (pairs, ttls) = (pairs.len(), ttls.len());
             return Err(Error::Invalid(format!(
-                "the request has {ttls} TTLs for {pairs} key-value pairs: send a single TTL, or one per pair"
+                "the request has {ttls} TTLs, but the number of key-value pairs is {pairs}: send a single TTL, or one \
+                 per pair"
             )));
         }
         let ttl = |index| ttls.get(index).or(ttls.first()).copied().unwrap_or(self.ttl);

@@ -38,7 +38,10 @@ fn guard(mutations: &mut [Mutation], request: &pb::PrewriteRequest) -> Result<()
     let (count, actions) = (mutations.len(), request.pessimistic_actions.len());
     // The Rust client sends the actions of the whole transaction to each region. They are all the same.
     if actions < count {
-        return Err(Error::Invalid(format!("the prewrite has {count} mutations, but {actions} pessimistic actions")));
+        return Err(Error::Invalid(format!(
+            "the prewrite must have a pessimistic action for each mutation (mutations: {count}, pessimistic actions: \
+             {actions})"
+        )));
     }
     for (mutation, action) in mutations.iter_mut().zip(&request.pessimistic_actions) {
         mutation.guard = match PessimisticAction::try_from(*action) {
@@ -50,8 +53,12 @@ fn guard(mutations: &mut [Mutation], request: &pb::PrewriteRequest) -> Result<()
     }
     for constraint in &request.for_update_ts_constraints {
         let index = constraint.index as usize;
-        let missing =
-            || Error::Invalid(format!("a constraint refers to mutation {index}, but the request has only {count}"));
+        let missing = || {
+            Error::Invalid(format!(
+                "a for_update_ts constraint refers to mutation index {index}, which is out of range (mutations: \
+                 {count})"
+            ))
+        };
         mutations.get_mut(index).ok_or_else(missing)?.locked_at = Some(Timestamp(constraint.expected_for_update_ts));
     }
     Ok(())

@@ -121,7 +121,8 @@ pub(crate) async fn announce(
     let (scopes, old) = (server.scopes(keyspace, Right::Write)?, state(server, keyspace).await?.announced_for_all);
     let announced = try_join_all(scopes.into_iter().map(|scope| server.store.announce_safe_point_in(scope, target)));
     let new = announced.await.map_err(status)?.into_iter().min().unwrap_or_default().max(old);
-    let describe = |hold: &Hold| format!("service {:?} still needs {}", barrier_id(hold), hold.safe_point);
+    let describe =
+        |hold: &Hold| format!("service {:?} is holding the safe point at {}", barrier_id(hold), hold.safe_point);
     let blocker = match new < target {
         true => state(server, keyspace)
             .await?
@@ -179,8 +180,9 @@ pub(crate) async fn set_barrier(
     let lowest =
         set_hold(server, keyspace, barrier_id.clone().into(), barrier_ts, ttl_seconds).await?.lowest().safe_point;
     if lowest.0 > barrier_ts {
-        let text =
-            format!("the GC barrier at {barrier_ts} is too late: garbage collection may already have reached {lowest}");
+        let text = format!(
+            "cannot set a GC barrier at {barrier_ts}: garbage collection may already have advanced to {lowest}"
+        );
         return Err(Status::failed_precondition(text));
     }
     Ok(pdpb::SetGcBarrierResponse {
@@ -202,8 +204,8 @@ pub(crate) async fn delete_barrier(
     let after = named(state(server, keyspace).await?);
     if !before.is_empty() && after.len() == before.len() {
         return Err(Status::failed_precondition(format!(
-            "the GC barrier {:?} was not deleted, because it was set for other keys: delete it using the same keyspace \
-             and permissions that were used to set it",
+            "the GC barrier {:?} was not deleted, because it was set with a different key scope: delete it using the \
+             same keyspace and permissions that were used to set it",
             request.barrier_id
         )));
     }
