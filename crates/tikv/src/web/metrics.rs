@@ -224,8 +224,7 @@ fn warnings(text: &mut Text, store: &Store) {
         ),
         (
             "refuses_clients",
-            "1 if this store rejects clients because they could mistake it for a store of another cluster, otherwise \
-             0.",
+            "1 if this store rejects clients because of a conflict with another cluster, otherwise 0.",
             store.refusal().is_some().into(),
         ),
         (
