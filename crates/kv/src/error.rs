@@ -108,7 +108,9 @@ pub enum OperationError {
     InvalidAuthToken,
     /// The response would be larger than [`ANSWER_BYTES_MAX`](crate::ANSWER_BYTES_MAX). The only error of a command
     /// that was carried out, and only the member that answers the client reports it.
-    #[error("etcdserver: the answer is larger than 64 MiB; what was to be written is written")]
+    #[error(
+        "etcdserver: the response is larger than 64 MiB and cannot be returned; any writes in the request were applied"
+    )]
     AnswerTooLarge,
     /// The password is so long that bcrypt would ignore its end.
     #[error("bcrypt: password length exceeds 72 bytes")]
@@ -162,8 +164,8 @@ pub enum KvError {
     },
     /// A log segment that holds large values of the state is damaged or missing.
     #[error(
-        "the state is corrupt: log segment {segment}, which holds large values, is unusable at byte {offset} ({what}); \
-         the state must be rebuilt from another member"
+        "the state is corrupt: cannot read a large value from log segment {segment} at offset {offset} ({what}); the \
+         state must be rebuilt from another member"
     )]
     Segment {
         /// Number of the segment.

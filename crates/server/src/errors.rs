@@ -139,7 +139,8 @@ mod tests {
         (
             OperationError::AnswerTooLarge,
             Code::ResourceExhausted,
-            "etcdserver: the answer is larger than 64 MiB; what was to be written is written",
+            "etcdserver: the response is larger than 64 MiB and cannot be returned; any writes in the request were \
+             applied",
         ),
         (OperationError::LeaseNotFound, Code::NotFound, "etcdserver: requested lease not found"),
         (OperationError::LeaseExists, Code::FailedPrecondition, "etcdserver: lease already exists"),

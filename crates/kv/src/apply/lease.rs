@@ -39,7 +39,7 @@ impl LeaseRow {
         let word = |at: usize| words.get(at).map(|word| i64::from_be_bytes(*word));
         match (word(0), words.len(), rest.len()) {
             (Some(ttl), 1..=3, 0) => Ok(LeaseRow { ttl, granted: word(1).unwrap_or(0).cast_unsigned(), left: word(2) }),
-            _ => Err(KvError::Damaged { table: Table::Leases, what: "row of wrong length" }),
+            _ => Err(KvError::Damaged { table: Table::Leases, what: "invalid row length" }),
         }
     }
 }

@@ -37,7 +37,7 @@ impl Standing {
         match row {
             [1] => Ok(Standing::Wanted),
             [2] => Ok(Standing::Removed),
-            _ => Err(KvError::Damaged { table: Table::Standings, what: "unknown standing" }),
+            _ => Err(KvError::Damaged { table: Table::Standings, what: "unknown membership status" }),
         }
     }
 }
@@ -58,7 +58,7 @@ pub(crate) fn standings(view: &View) -> Result<Vec<(u64, Standing)>, KvError> {
 
 /// The ID in the key of a row.
 pub(crate) fn member_id(table: Table, key: &[u8]) -> Result<u64, KvError> {
-    let key = key.try_into().map_err(|_| KvError::Damaged { table, what: "key of wrong length" })?;
+    let key = key.try_into().map_err(|_| KvError::Damaged { table, what: "invalid key length" })?;
     Ok(u64::from_be_bytes(key))
 }
 

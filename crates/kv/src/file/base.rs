@@ -149,7 +149,7 @@ impl File {
 
     /// Begins a write transaction. After a crash, either all of it is in the file or nothing.
     pub(crate) fn begin(&self) -> Result<WriteTransaction, KvError> {
-        let mut transaction = self.database.begin_write().map_err(storage("beginning a change of"))?;
+        let mut transaction = self.database.begin_write().map_err(storage("starting a write transaction on"))?;
         transaction.set_quick_repair(true);
         Ok(transaction)
     }
@@ -245,7 +245,7 @@ pub(crate) fn remove_range(
         bytes += if goes { (key.len() + row.len()) as u64 } else { 0 };
         !goes
     };
-    table.retain_in::<&[u8], _>(from..to, stays).map_err(storage("sweeping"))?;
+    table.retain_in::<&[u8], _>(from..to, stays).map_err(storage("compacting"))?;
     Ok(bytes)
 }
 
@@ -331,7 +331,7 @@ impl Base {
     fn check_format(&self) -> Result<(), KvError> {
         let damaged = |what| KvError::Damaged { table: Table::Meta, what };
         let row = self.get(Table::Meta, FORMAT_ROW)?.ok_or(damaged("missing format record"))?;
-        let found = u32::from_be_bytes((&row[..]).try_into().map_err(|_| damaged("format of wrong length"))?);
+        let found = u32::from_be_bytes((&row[..]).try_into().map_err(|_| damaged("invalid format record length"))?);
         if found != FORMAT && found != FORMAT_PENDING {
             return Err(KvError::Format { found, supported: FORMAT_PENDING });
         }

@@ -51,7 +51,7 @@ pub(crate) fn sweep(
     segments: &mut SegmentChanges,
     has_pending: bool,
 ) -> Result<Swept, KvError> {
-    let open = |table: Table| transaction.open_table(table.definition()).map_err(storage("sweeping"));
+    let open = |table: Table| transaction.open_table(table.definition()).map_err(storage("compacting"));
     let (mut revisions, mut value_rows) = (open(Table::Revisions)?, open(Table::Values)?);
     let mut heads = HeadTables::open(transaction, has_pending, false)?;
     let (mut bytes, mut done, mut next) = (0, 0, (from, 0));
@@ -95,10 +95,10 @@ impl Page {
         compacted: i64,
     ) -> Result<Page, KvError> {
         let (from, to) = (key::revision(from.0, from.1), key::revision(compacted.saturating_add(1), 0));
-        let rows = revisions.range::<&[u8]>(&from[..]..&to[..]).map_err(storage("sweeping"))?;
+        let rows = revisions.range::<&[u8]>(&from[..]..&to[..]).map_err(storage("compacting"))?;
         let mut page = Page::default();
         for row in rows.take(PAGE_VERSIONS) {
-            let (row_key, row) = row.map_err(storage("sweeping"))?;
+            let (row_key, row) = row.map_err(storage("compacting"))?;
             let place = key::split_revision(row_key.value())?;
             let change = Change::decode(place, row.value())?;
             page.gone.extend(change.links.previous.filter(|previous| previous.0 < compacted));

@@ -65,9 +65,9 @@ impl<'t> HeadTables<'t> {
             return Ok(0); // the key was created again
         };
         if let Some(pending) = &mut self.pending {
-            pending.remove(prefix).map_err(storage("sweeping"))?;
+            pending.remove(prefix).map_err(storage("compacting"))?;
         }
-        self.keys.remove(prefix).map_err(storage("sweeping"))?;
+        self.keys.remove(prefix).map_err(storage("compacting"))?;
         Ok((prefix.len() + head_len) as u64)
     }
 }

@@ -133,7 +133,7 @@ impl KeptSegments {
         if planted(bug::KEPT_SEGMENTS_NOT_SYNCED) {
             return Ok(());
         }
-        self.0.log.sync().map_err(|source| KvError::from_io("keeping segments of the log for", source))
+        self.0.log.sync().map_err(|source| KvError::from_io("retaining log segments for", source))
     }
 
     /// Releases a segment that the current state no longer needs, durably. If it is still in use, it is released with
@@ -187,7 +187,7 @@ impl KeptSegments {
         self.0.log.read(value.segment, offset, out).map_err(|error| match error.kind() {
             io::ErrorKind::NotFound => value.damaged("the segment is missing"),
             io::ErrorKind::UnexpectedEof => value.damaged("the value extends past the end of the segment"),
-            _ => KvError::from_io("reading a large value of", error),
+            _ => KvError::from_io("reading a large value referenced by", error),
         })
     }
 }

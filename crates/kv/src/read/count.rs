@@ -76,7 +76,7 @@ impl Outline {
 
 /// Decodes a row of the table `fences`: the number of keys in the block.
 pub(crate) fn decode_live(row: &[u8]) -> Result<u32, KvError> {
-    let row = row.try_into().map_err(|_| KvError::Damaged { table: Table::Fences, what: "count of wrong length" })?;
+    let row = row.try_into().map_err(|_| KvError::Damaged { table: Table::Fences, what: "malformed key count" })?;
     Ok(u32::from_be_bytes(row))
 }
 

@@ -64,7 +64,7 @@ pub(crate) fn revision(main: i64, sub: u32) -> [u8; 12] {
 
 /// Decodes the row key of a version.
 pub(crate) fn split_revision(row: &[u8]) -> Result<(i64, u32), KvError> {
-    let damaged = || KvError::Damaged { table: Table::Revisions, what: "key of wrong length" };
+    let damaged = || KvError::Damaged { table: Table::Revisions, what: "invalid key length" };
     let row: &[u8; 12] = row.try_into().map_err(|_| damaged())?;
     let (main, sub) = row.split_first_chunk::<8>().ok_or_else(damaged)?;
     let sub: [u8; 4] = sub.try_into().map_err(|_| damaged())?;

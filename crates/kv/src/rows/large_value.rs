@@ -61,7 +61,7 @@ pub(crate) const CUT_SHORT: KvError = KvError::Damaged { table: Table::Values, w
 impl<'r> Row<'r> {
     pub(crate) fn of(key: &[u8], row: &'r [u8]) -> Result<Row<'r>, KvError> {
         let damaged = |what| KvError::Damaged { table: Table::Values, what };
-        let (number, rest) = key.split_first_chunk::<8>().ok_or(damaged("key of wrong length"))?;
+        let (number, rest) = key.split_first_chunk::<8>().ok_or(damaged("invalid key length"))?;
         let number = u64::from_be_bytes(*number);
         match rest {
             [] => Ok(Row::Part(number, row)),

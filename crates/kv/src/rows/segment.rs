@@ -57,7 +57,7 @@ pub(crate) struct SegmentUsage {
 impl SegmentUsage {
     /// Decodes a row: the segment's number, and its usage.
     pub(crate) fn of(key: &[u8], row: &[u8]) -> Result<(u64, SegmentUsage), KvError> {
-        let damaged = || KvError::Damaged { table: Table::Segments, what: "row of wrong length" };
+        let damaged = || KvError::Damaged { table: Table::Segments, what: "invalid row length" };
         let segment = key.try_into().map(u64::from_be_bytes).map_err(|_| damaged())?;
         let (words, rest) = row.as_chunks::<8>();
         match *words {

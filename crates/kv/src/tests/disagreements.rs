@@ -64,8 +64,9 @@ fn check_after(machine: &Machine, change: impl FnOnce(&Rows<'_>)) -> Result<Stat
     check_state(KeptSegments::of(disk.log.clone()), disk, &mut |_, _| ())
 }
 
-const SIZE: &str = "the rows occupy ";
-const UNLINKED: &str = "some versions are not linked to any key, or some links point to missing versions";
+const SIZE: &str = "the size accounting is corrupt: ";
+const UNLINKED: &str = "the key history is corrupt: some versions are not linked to any key, or some links point to \
+    missing versions";
 
 /// What the check finds after a change, except for the size of all rows, which mostly differs too.
 fn findings(machine: &Machine, change: impl FnOnce(&Rows<'_>)) -> Vec<String> {
@@ -140,54 +141,57 @@ fn heads_and_fences_that_disagree_are_named() {
             // Another value, and another lease, than the newest version has.
             (
                 |rows| rows.change(Table::Keys, &key::prefix(b"a"), |head| *head.last_mut().unwrap() += 1),
-                &["key a should have a version at revision 9, but has none"],
+                &["the history of key a is corrupt: the version at revision 9 is missing"],
             ),
             (
                 |rows| rows.put_head(b"b", 10, (10, 1, 0), b"v"),
                 &[
-                    "key b should have a version at revision 10, but has none",
-                    "key b is listed under lease 7 but is not attached to it",
+                    "the history of key b is corrupt: the version at revision 10 is missing",
+                    "the lease index is corrupt: key b is listed under lease 7 but is not attached to it",
                 ],
             ),
             (
                 |rows| rows.remove(Table::Keys, &key::prefix(b"c")),
                 &[
-                    "the block that begins at key  has 1 fewer keys than its recorded count",
-                    "the index row of key c does not lead to its version at revision 11",
+                    "the key count index is corrupt: the count for the range that starts at key  is too high by 1",
+                    "the key index is corrupt: the version of key c at revision 11 cannot be reached from the index",
                     UNLINKED,
                 ],
             ),
             (
                 |rows| rows.remove(Table::Keys, &key::prefix(b"d")),
                 &[
-                    "the index row of key d does not lead to its version at revision 12",
-                    "the index row of key d does not lead to its version at revision 13",
+                    "the key index is corrupt: the version of key d at revision 12 cannot be reached from the index",
+                    "the key index is corrupt: the version of key d at revision 13 cannot be reached from the index",
                     UNLINKED,
                 ],
             ),
             (
                 |rows| rows.put_head(b"a", 8, (2, 7, 0), b"8"),
-                &["the index row of key a does not lead to its version at revision 9", UNLINKED],
+                &[
+                    "the key index is corrupt: the version of key a at revision 9 cannot be reached from the index",
+                    UNLINKED,
+                ],
             ),
             (
                 |rows| rows.remove(Table::Fences, b""),
                 &[
-                    "key a is missing from its block's key count",
-                    "key b is missing from its block's key count",
-                    "key c is missing from its block's key count",
+                    "the key count index is corrupt: it does not count key a",
+                    "the key count index is corrupt: it does not count key b",
+                    "the key count index is corrupt: it does not count key c",
                 ],
             ),
             (
                 |rows| rows.put(Table::Fences, b"", &2_u32.to_be_bytes()),
-                &["key c is missing from its block's key count"],
+                &["the key count index is corrupt: it does not count key c"],
             ),
             (
                 |rows| rows.put(Table::Fences, b"z", &5_u32.to_be_bytes()),
-                &["the block that begins at key z has 5 fewer keys than its recorded count"],
+                &["the key count index is corrupt: the count for the range that starts at key z is too high by 5"],
             ),
             (
                 |rows| rows.put(Table::Fences, b"b", &2_u32.to_be_bytes()),
-                &["the block that begins at key  has 2 fewer keys than its recorded count"],
+                &["the key count index is corrupt: the count for the range that starts at key  is too high by 2"],
             ),
         ],
     );
@@ -200,15 +204,15 @@ fn versions_that_are_missing_or_impossible_are_named() {
         &[
             (
                 |rows| rows.remove(Table::Revisions, &key::revision(10, 0)),
-                &["key b should have a version at revision 10, but has none", UNLINKED],
+                &["the history of key b is corrupt: the version at revision 10 is missing", UNLINKED],
             ),
             (|rows| rows.remove(Table::Revisions, &key::revision(4, 0)), &[UNLINKED]),
             // Two later versions have links that skip those between.
             (
                 |rows| rows.remove(Table::Revisions, &key::revision(5, 0)),
                 &[
-                    "key a should have a version at revision 5, but has none",
-                    "key a should have a version at revision 5, but has none",
+                    "the history of key a is corrupt: the version at revision 5 is missing",
+                    "the history of key a is corrupt: the version at revision 5 is missing",
                     UNLINKED,
                 ],
             ),
@@ -216,8 +220,8 @@ fn versions_that_are_missing_or_impossible_are_named() {
             (
                 |rows| rows.put_version(b"b", 5, 5, 1),
                 &[
-                    "key a should have a version at revision 5, but has none",
-                    "key a should have a version at revision 5, but has none",
+                    "the history of key a is corrupt: the version at revision 5 is missing",
+                    "the history of key a is corrupt: the version at revision 5 is missing",
                     UNLINKED,
                 ],
             ),
@@ -225,7 +229,7 @@ fn versions_that_are_missing_or_impossible_are_named() {
                 |rows| rows.put_version(b"a", 14, 2, 9),
                 &[
                     "key a has a version at revision 14, which is later than the current revision",
-                    "the index row of key a does not lead to its version at revision 14",
+                    "the key index is corrupt: the version of key a at revision 14 cannot be reached from the index",
                     UNLINKED,
                 ],
             ),
@@ -244,12 +248,14 @@ fn values_that_are_incomplete_or_left_over_are_named() {
                 |rows| rows.remove(Table::Values, &0_u64.to_be_bytes()),
                 &[
                     "the value of key c at revision 11 is incomplete",
-                    "the rows in table `values` occupy 1 slots, but versions refer to 3",
+                    "table `values` is corrupt: the number of pages that it stores (1) differs from the number that \
+                     key versions reference (3)",
                 ],
             ),
             (
                 |rows| rows.put(Table::Values, &9_u64.to_be_bytes(), b"nobody's"),
-                &["the rows in table `values` occupy 4 slots, but versions refer to 3"],
+                &["table `values` is corrupt: the number of pages that it stores (4) differs from the number that \
+                     key versions reference (3)"],
             ),
         ],
     );
@@ -262,25 +268,25 @@ fn leases_and_their_keys_that_disagree_are_named() {
         &[
             (
                 |rows| rows.remove(Table::Leases, &key::lease(7)),
-                &["key b is listed under lease 7, which does not exist"],
+                &["the lease index is corrupt: key b is listed under lease 7, which does not exist"],
             ),
             (
                 |rows| rows.remove(Table::LeaseKeys, &key::lease_key(7, b"b")),
-                &["key b is missing from its lease's key list"],
+                &["the lease index is corrupt: key b is missing from its lease's key list"],
             ),
             (
                 |rows| rows.put(Table::LeaseKeys, &key::lease_key(7, b"a"), b""),
-                &["key a is listed under lease 7 but is not attached to it"],
+                &["the lease index is corrupt: key a is listed under lease 7 but is not attached to it"],
             ),
             (
                 |rows| rows.put(Table::LeaseKeys, &key::lease_key(7, b"none"), b""),
-                &["key none is listed under lease 7 but is not attached to it"],
+                &["the lease index is corrupt: key none is listed under lease 7 but is not attached to it"],
             ),
             (
                 |rows| rows.put(Table::LeaseKeys, &key::lease_key(0, b"d"), b""),
                 &[
-                    "key d is listed under lease 0, which does not exist",
-                    "key d is listed under lease 0 but is not attached to it",
+                    "the lease index is corrupt: key d is listed under lease 0, which does not exist",
+                    "the lease index is corrupt: key d is listed under lease 0 but is not attached to it",
                 ],
             ),
         ],
@@ -316,11 +322,11 @@ fn versions_that_compaction_keeps_must_exist() {
         &[
             (
                 |rows| rows.remove(Table::Revisions, &key::revision(3, 0)),
-                &["key x should have a version at revision 3, but has none"],
+                &["the history of key x is corrupt: the version at revision 3 is missing"],
             ),
             (
                 |rows| rows.remove(Table::Revisions, &key::revision(6, 0)),
-                &["key z should have a version at revision 6, but has none"],
+                &["the history of key z is corrupt: the version at revision 6 is missing"],
             ),
             (|rows| rows.put_version(b"x", 2, 2, 1), &[UNLINKED]),
         ],
@@ -344,7 +350,7 @@ fn log_segments_that_disagree_with_the_values_are_named() {
         &[
             (
                 |rows| rows.remove(Table::Segments, &2_u64.to_be_bytes()),
-                &["values refer to log segment 2, which is not retained"],
+                &["the segment table is corrupt: log segment 2 holds large values but is not listed as retained"],
             ),
             (
                 |rows| {
@@ -352,14 +358,17 @@ fn log_segments_that_disagree_with_the_values_are_named() {
                     let (_, usage) = SegmentUsage::of(&key, &rows.get(Table::Segments, &key)).unwrap();
                     rows.put(Table::Segments, &key, &SegmentUsage { live: usage.live + 1, ..usage }.encode());
                 },
-                &["log segment 1 is recorded as having 601 bytes in use, but its values occupy 600"],
+                &["the segment table is corrupt: it records 601 bytes in use in log segment 1, but the values in \
+                     that segment total 600 bytes"],
             ),
             (
                 |rows| rows.remove(Table::Values, &logged_key(0)),
                 &[
                     "the value of key k0 at revision 2 is incomplete",
-                    "the rows in table `values` occupy 14 slots, but versions refer to 16",
-                    "log segment 1 is recorded as having 600 bytes in use, but its values occupy 450",
+                    "table `values` is corrupt: the number of pages that it stores (14) differs from the number that \
+                     key versions reference (16)",
+                    "the segment table is corrupt: it records 600 bytes in use in log segment 1, but the values in \
+                     that segment total 450 bytes",
                 ],
             ),
         ],
@@ -399,7 +408,8 @@ fn rows_that_cannot_be_read_are_damage() {
 fn the_size_of_all_rows_must_be_the_recorded_one() {
     let machine = young();
     let recorded = machine.kv.snapshot().row_bytes();
-    let size = |found| format!("{SIZE}{found} bytes, but the checkpoint recorded {recorded}");
+    let size =
+        |found| format!("{SIZE}the checkpoint records {recorded} bytes of data, but the tables contain {found} bytes");
     let report = check_after(&machine, |rows| rows.put(Table::Leases, &key::lease(9), &[0; 8])).unwrap();
     assert_eq!(report.findings, [size(recorded + 16)]);
     assert_eq!(report.bytes, recorded + 16);
@@ -408,7 +418,9 @@ fn the_size_of_all_rows_must_be_the_recorded_one() {
 #[test]
 fn only_a_hundred_findings_are_described() {
     let machine = young();
-    for (count, more) in [(49, None), (50, Some("and 1 more findings")), (60, Some("and 21 more findings"))] {
+    for (count, more) in
+        [(49, None), (50, Some("additional findings not shown: 1")), (60, Some("additional findings not shown: 21"))]
+    {
         // Two findings for each row, and one because of their size.
         let report = check_after(&machine, |rows| {
             (0..count).for_each(|n| rows.put(Table::LeaseKeys, &key::lease_key(n + 100, b"a"), b""));

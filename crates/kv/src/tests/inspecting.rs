@@ -146,13 +146,13 @@ fn tables_that_disagree_are_found() {
     let says = |report: StateReport, what: &str| {
         assert!(report.findings.iter().any(|finding| finding.contains(what)), "{what}: {:?}", report.findings);
     };
-    says(remove(Table::Keys, key::prefix(b"k40")), "has 1 fewer keys than its recorded count");
-    says(remove(Table::Keys, key::prefix(b"large")), "does not lead to its version");
-    says(remove(Table::Revisions, key::revision(92, 0).into()), "should have a version at revision 92");
+    says(remove(Table::Keys, key::prefix(b"k40")), "is too high by 1");
+    says(remove(Table::Keys, key::prefix(b"large")), "cannot be reached from the index");
+    says(remove(Table::Revisions, key::revision(92, 0).into()), "the version at revision 92 is missing");
     says(remove(Table::LeaseKeys, key::lease_key(7, b"k00").into()), "is missing from its lease's key list");
     says(remove(Table::Leases, key::lease(-7).into()), "lease -7, which does not exist");
-    says(remove(Table::Fences, Vec::new()), "is missing from its block's key count");
-    says(remove(Table::Leases, key::lease(7).into()), "the checkpoint recorded");
+    says(remove(Table::Fences, Vec::new()), "it does not count key");
+    says(remove(Table::Leases, key::lease(7).into()), "the checkpoint records");
     let report = tampered(|transaction| {
         let mut table = transaction.open_table(Table::Fences.definition()).unwrap();
         table.insert(&b"k30"[..], &5_u32.to_be_bytes()[..]).unwrap();

@@ -158,7 +158,7 @@ pub fn check(
     let base = pin(file)?;
     let mut report = verify::tables(&base)?;
     if !whole {
-        report.findings.push("redb's free-space accounting is inconsistent".to_owned());
+        report.findings.push("the free-space accounting of the storage engine (redb) is corrupt".to_owned());
     }
     report.file_bytes = base.allocated();
     (report.blocks, report.torn) = (blocks, torn);

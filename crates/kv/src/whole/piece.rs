@@ -110,9 +110,13 @@ impl Received {
                 Ok(Some(piece.slice_ref(rows)))
             }
             Some((&END, totals)) => {
-                let totals = Totals::decode(totals).ok_or_else(|| self.unusable("totals have the wrong length"))?;
+                let totals =
+                    Totals::decode(totals).ok_or_else(|| self.unusable("malformed totals in the final chunk"))?;
                 if totals != self.totals {
-                    return Err(self.unusable("totals do not match: a chunk is missing or duplicated"));
+                    return Err(self.unusable(
+                        "the totals in the final chunk do not match the data received: a chunk is missing or \
+                         duplicated",
+                    ));
                 }
                 self.complete = true;
                 Ok(None)

@@ -41,10 +41,15 @@ pub(crate) fn tables(base: &Base) -> Result<StateReport, KvError> {
     verify.report.bytes = verify.bytes;
     if verify.bytes != bytes {
         let found = verify.bytes;
-        verify.find(|| format!("the rows occupy {found} bytes, but the checkpoint recorded {bytes}"));
+        verify.find(|| {
+            format!(
+                "the size accounting is corrupt: the checkpoint records {bytes} bytes of data, but the tables contain \
+                 {found} bytes"
+            )
+        });
     }
     if verify.omitted > 0 {
-        let more = format!("and {} more findings", verify.omitted);
+        let more = format!("additional findings not shown: {}", verify.omitted);
         verify.report.findings.push(more);
     }
     Ok(verify.report)
@@ -133,9 +138,8 @@ impl Verify<'_> {
             match &mut block {
                 _ if !exists => {}
                 Some((_, live)) if *live > 0 => *live -= 1,
-                Some(_) | None => {
-                    verify.find(|| format!("key {} is missing from its block's key count", shown(&user_key)))
-                }
+                Some(_) | None => verify
+                    .find(|| format!("the key count index is corrupt: it does not count key {}", shown(&user_key))),
             }
             Ok(())
         })?;
@@ -162,20 +166,25 @@ impl Verify<'_> {
         self.report.keys += 1;
         if version.lease != 0 {
             let attached = self.base.row(Table::LeaseKeys, &key::lease_key(version.lease, user_key))?.is_some();
-            self.expect(attached, || format!("key {} is missing from its lease's key list", shown(user_key)));
+            self.expect(attached, || {
+                format!("the lease index is corrupt: key {} is missing from its lease's key list", shown(user_key))
+            });
         }
         Ok(true)
     }
 
     fn missing_version(&mut self, user_key: &[u8], main: i64) {
-        self.find(|| format!("key {} should have a version at revision {main}, but has none", shown(user_key)));
+        self.find(|| {
+            format!("the history of key {} is corrupt: the version at revision {main} is missing", shown(user_key))
+        });
     }
 
     fn block_ends(&mut self, block: Option<(Vec<u8>, u32)>) {
         if let Some((fence, missing @ 1..)) = block {
             self.find(|| {
                 format!(
-                    "the block that begins at key {} has {missing} fewer keys than its recorded count",
+                    "the key count index is corrupt: the count for the range that starts at key {} is too high by \
+                     {missing}",
                     shown(&fence)
                 )
             });
@@ -194,7 +203,7 @@ impl Verify<'_> {
             let newest = head.map(|head| record::tip(head.value()).map(|(tip, _)| tip.newest)).transpose()?;
             verify.expect(newest >= Some(place), || {
                 format!(
-                    "the index row of key {} does not lead to its version at revision {}",
+                    "the key index is corrupt: the version of key {} at revision {} cannot be reached from the index",
                     shown(change.key),
                     version.main
                 )
@@ -203,7 +212,9 @@ impl Verify<'_> {
         })?;
         let unreached = self.unreached;
         self.expect(unreached == 0, || {
-            "some versions are not linked to any key, or some links point to missing versions".to_owned()
+            "the key history is corrupt: some versions are not linked to any key, or some links point to missing \
+             versions"
+                .to_owned()
         });
         Ok(())
     }
@@ -264,9 +275,10 @@ impl Verify<'_> {
 
     /// Checks that each row belongs to one version.
     fn values(&mut self) -> Result<(), KvError> {
-        let (mut taken, mut logged) = (0, BTreeMap::<u64, u64>::new());
+        let mut stored_pages = 0;
+        let mut logged = BTreeMap::<u64, u64>::new();
         self.each_row(Table::Values, |_, row_key, row| {
-            taken += match Row::of(row_key, row)? {
+            stored_pages += match Row::of(row_key, row)? {
                 Row::Part(_, part) => large_value::places(part.len() as u64),
                 Row::Logged(_, value) => {
                     *logged.entry(value.segment).or_default() += value.bytes;
@@ -275,22 +287,31 @@ impl Verify<'_> {
             };
             Ok(())
         })?;
-        let versions = self.value_places;
-        self.expect(taken == versions, || {
-            format!("the rows in table `values` occupy {taken} slots, but versions refer to {versions}")
+        let referenced_pages = self.value_places;
+        self.expect(stored_pages == referenced_pages, || {
+            format!(
+                "table `values` is corrupt: the number of pages that it stores ({stored_pages}) differs from the \
+                 number that key versions reference ({referenced_pages})"
+            )
         });
         self.each_row(Table::Segments, |verify, row_key, row| {
             let (segment, SegmentUsage { live, .. }) = SegmentUsage::of(row_key, row)?;
             let found = logged.remove(&segment).unwrap_or(0);
             verify.expect(found == live, || {
                 format!(
-                    "log segment {segment} is recorded as having {live} bytes in use, but its values occupy {found}"
+                    "the segment table is corrupt: it records {live} bytes in use in log segment {segment}, but the \
+                     values in that segment total {found} bytes"
                 )
             });
             Ok(())
         })?;
         for segment in logged.keys() {
-            self.find(|| format!("values refer to log segment {segment}, which is not retained"));
+            self.find(|| {
+                format!(
+                    "the segment table is corrupt: log segment {segment} holds large values but is not listed as \
+                     retained"
+                )
+            });
         }
         Ok(())
     }
@@ -309,13 +330,19 @@ impl Verify<'_> {
             let (id, user_key) = key::split_lease(Table::LeaseKeys, row_key)?;
             let granted = verify.base.row(Table::Leases, &key::lease(id))?.is_some();
             verify.expect(granted, || {
-                format!("key {} is listed under lease {id}, which does not exist", shown(user_key))
+                format!(
+                    "the lease index is corrupt: key {} is listed under lease {id}, which does not exist",
+                    shown(user_key)
+                )
             });
             let row = verify.base.row(Table::Keys, &key::prefix(user_key))?;
             let newest = row.map(|row| Head::decode(row.value()).map(|head| head.newest)).transpose()?;
             let attached = newest.is_some_and(|version| !version.tombstone && version.lease == id);
             verify.expect(attached, || {
-                format!("key {} is listed under lease {id} but is not attached to it", shown(user_key))
+                format!(
+                    "the lease index is corrupt: key {} is listed under lease {id} but is not attached to it",
+                    shown(user_key)
+                )
             });
             Ok(())
         })

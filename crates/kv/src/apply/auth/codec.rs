@@ -71,13 +71,13 @@ pub(super) fn encode_token(token: &Token) -> Bytes {
 
 pub(super) fn decode_token(digest: &[u8], row: &Bytes) -> Result<(TokenDigest, Token), KvError> {
     let table = Table::AuthTokens;
-    let digest = digest.try_into().map_err(|_| KvError::Damaged { table, what: "key of wrong length" })?;
+    let digest = digest.try_into().map_err(|_| KvError::Damaged { table, what: "invalid key length" })?;
     let (index, user) = whole(table, row, |decoder| Ok((decoder.varint()?, decoder.text()?)))?;
     Ok((digest, Token { user: user.into(), index }))
 }
 
 fn name_of(table: Table, name: &[u8]) -> Result<Arc<str>, KvError> {
-    std::str::from_utf8(name).map(Arc::from).map_err(|_| KvError::Damaged { table, what: "name that is not UTF-8" })
+    std::str::from_utf8(name).map(Arc::from).map_err(|_| KvError::Damaged { table, what: "name is not valid UTF-8" })
 }
 
 /// Decodes a whole row.
@@ -88,5 +88,5 @@ fn whole<T>(
 ) -> Result<T, KvError> {
     let mut decoder = Decoder { wire: Wire::new(row), whole: row };
     let value = read(&mut decoder).ok().filter(|_| decoder.wire.remaining() == 0);
-    value.ok_or(KvError::Damaged { table, what: "unreadable user, role or token" })
+    value.ok_or(KvError::Damaged { table, what: "malformed user, role or token" })
 }

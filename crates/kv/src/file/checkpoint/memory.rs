@@ -208,7 +208,7 @@ fn plan(transaction: &WriteTransaction, memtable: &Memtable) -> Result<pending::
 /// Commits a part of a checkpoint, which becomes durable with the last one, and begins the next part.
 pub(super) fn commit_part(file: &File, mut part: WriteTransaction) -> Result<WriteTransaction, KvError> {
     part.set_durability(Durability::None).expect("no savepoint is made, and one process has the file");
-    part.commit().map_err(storage("committing a part of a checkpoint to"))?;
+    part.commit().map_err(storage("committing part of a checkpoint to"))?;
     file.begin()
 }
 

@@ -21,13 +21,13 @@ pub enum DecodeError {
         found: u8,
     },
     /// The bytes end early, or a number or length in them is out of bounds.
-    #[error("command is truncated or has an invalid length at byte {offset}")]
+    #[error("command is truncated or has an invalid length at offset {offset}")]
     Length {
         /// Its position in the bytes.
         offset: usize,
     },
     /// A byte has a value that does not exist.
-    #[error("command has unknown {what} {found} at byte {offset}")]
+    #[error("command has unknown {what} {found} at offset {offset}")]
     Kind {
         /// What the byte stands for.
         what: &'static str,
@@ -37,7 +37,7 @@ pub enum DecodeError {
         offset: usize,
     },
     /// A name or URL is not UTF-8.
-    #[error("command contains invalid UTF-8 before byte {offset}")]
+    #[error("command contains invalid UTF-8 before offset {offset}")]
     Text {
         /// The position after the text.
         offset: usize,
@@ -46,7 +46,7 @@ pub enum DecodeError {
     #[error("command nests transactions more than {DEPTH_MAX} levels deep")]
     Depth,
     /// More bytes follow after the command.
-    #[error("command has unexpected trailing data at byte {offset}")]
+    #[error("command has unexpected trailing data at offset {offset}")]
     Trailing {
         /// The position of the first one.
         offset: usize,
