@@ -62,10 +62,10 @@ pub enum StartError {
     /// A member that has taken part in its cluster has lost its log.
     #[error(
         "this member's write-ahead log is missing: {dir} shows that the member has participated in its cluster, but \
-         {log} contains no log. Restore the log, or correct --wal-dir. Without its log, the member must not start, \
-         because it could vote twice: remove it from the cluster and add it again with an empty data directory. If it \
-         is the only member, restore a backup, or save its last checkpoint with `kontiki snapshot save --data-dir` and \
-         restore that snapshot"
+         {log} contains no log. Restore the log, or correct --wal-dir. The member cannot start without its log, \
+         because it could vote twice in the same term. If the log is lost, remove the member from the cluster and add \
+         it again with an empty data directory. If the cluster has no other member, restore a backup, or save the \
+         member's last checkpoint with `kontiki snapshot save --data-dir` and restore that snapshot"
     )]
     LogMissing {
         /// The member's directory.
@@ -100,9 +100,10 @@ pub enum StopReason {
     /// The member is no longer in the cluster's configuration.
     #[error(
         "the member has been permanently removed from the cluster: member {member:x} is no longer in the cluster's \
-         configuration. To bring it back, move the data directory {dir} away, add it to the cluster as a new member \
-         (unless you already have), and start it with --initial-cluster-state existing. If another member was started \
-         with --force-new-cluster, keep the old directory: it may contain writes that the cluster lacks"
+         configuration. To rejoin the cluster, move the data directory {dir} away, add the member again with `kontiki \
+         ctl member add` (unless you already have), and start the member with --initial-cluster-state existing. If \
+         another member was started with --force-new-cluster, keep the old directory: it may contain writes that the \
+         cluster lacks"
     )]
     Removed {
         /// This member.

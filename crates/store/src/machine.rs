@@ -121,7 +121,10 @@ pub(crate) fn meta_of(kv: &Kv) -> Result<SnapshotMeta, MachineError> {
         return Ok(SnapshotMeta { position, configuration: Arc::default() });
     }
     let (configuration, _) = bootstrap::decode_checkpoint(&opaque).ok_or_else(|| {
-        failure("the cluster membership stored in the checkpoint is malformed; restore this member's data directory")
+        failure(
+            "the cluster membership stored in the checkpoint is corrupt; restore this member's data directory from a \
+             backup",
+        )
     })?;
     Ok(SnapshotMeta { position, configuration: Arc::new(configuration) })
 }
@@ -427,7 +430,8 @@ impl StateMachine for StoreMachine {
         self.checkpointed = meta_of(&self.kv)?;
         if self.checkpointed.position != meta.position {
             return Err(failure(format_args!(
-                "received a snapshot that was announced as {} but contains {}",
+                "the received snapshot is inconsistent: its metadata specifies log position {} (index@term), but its \
+                 data is at position {}",
                 meta.position, self.checkpointed.position
             )));
         }

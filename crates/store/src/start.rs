@@ -228,7 +228,7 @@ fn open_as(mut options: Options, joined: Option<Joined>, mut environment: Surrou
     }
     link.hear_lineage_name(lineage.name);
     let mut engine = Engine::new(NodeId(identity.member_id), log, options.engine_settings(), clock.now());
-    engine.remember_forks(disk.clone(), &paths.member).map_err(io("read the fork records in", &paths.member))?;
+    engine.remember_forks(disk.clone(), &paths.member).map_err(io("read the split-brain records in", &paths.member))?;
     let start = GroupStart {
         group: GROUP,
         configuration: founders(&options, &identity),

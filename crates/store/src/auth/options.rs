@@ -57,7 +57,7 @@ impl Settings {
         let authority = match options.token.split_once(',').unwrap_or((&options.token, "")) {
             ("simple", _) => Authority::Simple,
             ("jwt", settings) => Authority::Jwt(Box::new(Jwt::new(settings).map_err(wrong)?)),
-            ("", _) => return Err(wrong("use `simple` or `jwt,sign-method=…`".into())),
+            ("", _) => return Err(wrong("the token type is missing; use `simple` or `jwt,sign-method=…`".into())),
             (other, _) => return Err(wrong(format!("unknown token type `{other}`; use `simple` or `jwt,…`"))),
         };
         let cost = if COSTS.contains(&options.bcrypt_cost) {

@@ -38,9 +38,9 @@ pub fn check(data_dir: &Path, paths: &Paths) -> Result<(), StartError> {
         if let Ok(Some(Left::Etcd(path))) = in_log(&paths.log, paths) {
             tracing::warn!(
                 path = %path.display(),
-                "found etcd files in this member's data directory. Kontiki ignores them, so if etcd ran on this \
-                 directory after this member did, the writes that etcd accepted exist only in those files. Move the \
-                 files away when you no longer need them"
+                "found etcd files in this member's data directory. Kontiki ignores these files. If etcd has been run \
+                 on this directory since this member last ran, the writes that etcd accepted exist only in the etcd \
+                 files. Move the files elsewhere when you no longer need them"
             );
         }
         return Ok(());
@@ -111,8 +111,8 @@ fn refusal(data_dir: &Path, paths: &Paths, left: Left) -> StartError {
             paths.identity.display()
         ),
         Left::Member(path) => format!(
-            "data directory {dir} is new, but {} already contains a member's write-ahead log ({}): set --data-dir to \
-             that member's data directory, or use an empty --wal-dir to start a new member",
+            "data directory {dir} is not initialized, but {} already contains a member's write-ahead log ({}): set \
+             --data-dir to that member's data directory, or use an empty --wal-dir to start a new member",
             paths.log.display(),
             path.display()
         ),

@@ -11,10 +11,10 @@ use super::Identity;
 pub const FOREIGN_STATE: &str =
     "this state file belongs to a different cluster, or to a different bootstrap or restore of this cluster";
 /// What to do about it.
-pub const FOREIGN_STATE_ADVICE: &str = "put this member's own state file back. If that file is lost, move the foreign \
-    file away, and the member will rebuild its state from its log or from its peers. To serve the foreign file's \
-    data instead, run `kontiki snapshot save --data-dir` on the directory that it came from, and then `kontiki \
-    snapshot restore`";
+pub const FOREIGN_STATE_ADVICE: &str = "put this member's own state file back. If the original is lost, move the \
+    mismatched file out of the data directory, and the member will rebuild its state from its log or from its peers. \
+    To use the data in the mismatched file instead, run `kontiki snapshot save --data-dir` on the directory that the \
+    file came from, and then `kontiki snapshot restore`";
 
 /// True if a state with this last index and configuration cannot be this member's. `logged` reads the configurations in the
 /// log, in order; that is seldom needed.

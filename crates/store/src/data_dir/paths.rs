@@ -57,7 +57,7 @@ impl Paths {
                 path = %path.display(),
                 before = format_args!("{before:04o}"),
                 after = format_args!("{after:04o}"),
-                "this path was accessible to other users; tightened its permissions"
+                "restricted the permissions of a path that was accessible to other users"
             );
         }
         Ok(())

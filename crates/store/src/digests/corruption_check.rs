@@ -58,7 +58,7 @@ impl CorruptionCheck {
     pub fn compare(&mut self, now: Duration, leader: u64, members: &[u64], kv: &Kv) -> Vec<Command> {
         let Some(difference) = self.comparison.compare(now, leader, &self.marks, members) else { return Vec::new() };
         let raised = kv.reader().alarms().unwrap_or_else(|error| {
-            tracing::error!(%error, "cannot read the alarms");
+            tracing::error!(%error, "cannot read the list of active alarms");
             Vec::new()
         });
         let suspects =

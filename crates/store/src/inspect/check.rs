@@ -108,23 +108,23 @@ pub enum CheckStep {
 // Advice for each kind of finding.
 const NOTHING: &str =
     "no action is needed: this is normal after a crash, and the member repairs it at the next startup";
-const START: &str = "start the member, which repairs the corruption from the redundant copy. Monitor the disk, because \
-    it has already corrupted some data";
-const WATCH: &str = "no action is needed: the corrupt data is no longer in use. Monitor the disk, because it has \
-    already corrupted some data";
-const FETCH: &str = "start the member while a majority of the other members is running: it fetches the missing data \
-    from them before it rejoins the cluster. If it is the only member, restore a backup (kontiki backup restore, \
-    kontiki snapshot restore)";
-const FETCH_TENANT: &str = "start the member while a majority of the other members is running: it fetches this \
-    tenant's data from them. If it is the only member, restore the tenant (kontiki tenant restore --replace)";
+const START: &str = "start the member, which repairs the corruption from the redundant copy. The disk may be failing, \
+    so monitor it";
+const WATCH: &str = "no action is needed: the corrupt data is no longer in use. The disk may be failing, so monitor it";
+const FETCH: &str = "start the member while a majority of the other members is running. The member fetches the missing \
+    data from its peers before it rejoins the cluster. If the cluster has no other member, restore a backup with \
+    `kontiki backup restore` or `kontiki snapshot restore`";
+const FETCH_TENANT: &str = "start the member while a majority of the other members is running. The member fetches this \
+    tenant's data from its peers. If the cluster has no other member, restore the tenant with `kontiki tenant restore \
+    --replace`";
 const REPLACE: &str = "do not start this member. Either restore its data directory from a backup of the same member, \
-    or remove the member from the cluster and add it again with an empty data directory (etcdctl member remove, \
-    etcdctl member add). If the remaining members have lost quorum, restore a snapshot on all members (kontiki \
-    snapshot restore)";
+    or remove the member from the cluster and add it again with an empty data directory (`etcdctl member remove`, then \
+    `etcdctl member add`). If the remaining members have lost quorum, restore a snapshot on all members with `kontiki \
+    snapshot restore`";
 const LOG_GONE: &str = "if the write-ahead log is in a separate directory, specify that directory with --wal-dir. If \
-    the log is lost, do not start this member, because it could vote twice: remove it from the cluster and add it \
-    again with an empty data directory (etcdctl member remove, etcdctl member add). If the remaining members have \
-    lost quorum, restore a snapshot on all members (kontiki snapshot restore)";
+    the log is lost, do not start this member, because it could vote twice in the same term: remove it from the \
+    cluster and add it again with an empty data directory (`etcdctl member remove`, then `etcdctl member add`). If the \
+    remaining members have lost quorum, restore a snapshot on all members with `kontiki snapshot restore`";
 const DISK: &str = "check the disk before you start the member again; the system log may have details";
 const UPGRADE: &str = "use the version of Kontiki that wrote the file";
 const RIGHT_DIR: &str = "put this member's own write-ahead log in that directory, or correct --wal-dir";
@@ -266,8 +266,10 @@ fn look_at_entries(seen: &Seen, logged: &mut Logged, unreadable: &mut Vec<String
         if (unreadable.len() as u64) < UNREADABLE_MAX
             && let Err(reason) = describe::payload(&entry.payload)
         {
-            unreadable
-                .push(format!("log: entry {} (segment {}, byte {}): {reason}", entry.index, seen.segment, seen.offset));
+            unreadable.push(format!(
+                "log: entry {} (segment {}, offset {}): {reason}",
+                entry.index, seen.segment, seen.offset
+            ));
         }
     }
 }
@@ -319,7 +321,7 @@ fn check_state(
             }
             if state.torn > 0 {
                 let what = format!(
-                    "{}: a crash left {} blocks partially written; they contain no data",
+                    "{}: a crash left {} of the file's blocks partially written; those blocks contain no data",
                     path.display(),
                     state.torn
                 );

@@ -28,25 +28,25 @@ impl StoreMachine {
             None => format!("member {id:x}"),
         };
         let others = conflict.members.keys().map(|id| name(id.0)).collect::<Vec<_>>().join(" and ");
-        let why = conflict.members.values().next().map(ToString::to_string).unwrap_or_default();
+        let cause = conflict.members.values().next().map(ToString::to_string).unwrap_or_default();
         let (state, majority, minority) = if conflict.isolated {
             ("This member has stopped serving requests", "the other members'", "this member")
         } else {
-            ("This member keeps serving requests without the diverged member", "this side's", "the diverged member")
+            ("This member keeps serving requests without the diverged member", "this member's", "the diverged member")
         };
         let has_forked = conflict.isolated && conflict.members.values().any(|why| matches!(why, Divergence::Fork(_)));
         let undo = if has_forked {
-            ". If the other members are running on their most recent data directories again, delete the file \
-             member/forks on this member and restart it"
+            ". If you have since put the other members' most recent data directories back, delete the file \
+             `member/forks` in this member's data directory and restart this member"
         } else {
             ""
         };
         format!(
-            "{HISTORY_CONFLICT}: split brain: this member has diverged from {others}: {why}. {state}, and both sides \
-             keep their data. To continue with {majority} data, move the data directory of {minority} aside, then \
-             remove {minority} from the cluster and add it again. To continue with the data of {minority}, stop all \
-             members, start {minority} once with --force-new-cluster, and add the others with empty data \
-             directories{undo}"
+            "{HISTORY_CONFLICT}: split brain: this member has diverged from {others}: {cause}. {state}. No data has \
+             been deleted on either side. To continue with {majority} data, move the data directory of {minority} \
+             aside, then remove {minority} from the cluster and add it again. To continue with the data of {minority}, \
+             stop all members, start {minority} once with --force-new-cluster, and add the other members again with \
+             empty data directories{undo}"
         )
     }
 

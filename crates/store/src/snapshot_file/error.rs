@@ -58,7 +58,7 @@ pub enum SnapshotError {
         found: String,
     },
     /// The parts of the file are inconsistent, or one is damaged and the digest was not checked.
-    #[error("{}: the snapshot is corrupt at byte {offset}: {what}; use a different snapshot", .path.display())]
+    #[error("{}: the snapshot is corrupt at offset {offset}: {what}; use a different snapshot", .path.display())]
     Content {
         /// The file.
         path: PathBuf,

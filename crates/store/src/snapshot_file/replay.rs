@@ -97,7 +97,7 @@ fn apply_revision(kv: &mut Kv, recorded: &RecordedRevision) -> Result<(), Replay
         ReplayError::Changes(format!("revision {} cannot be applied to this snapshot: {what}", recorded.revision))
     };
     if recorded.revision != kv.revision() + 1 {
-        return Err(unfit(&format!("expected revision {} next", kv.revision() + 1)));
+        return Err(unfit(&format!("the next revision must be {}", kv.revision() + 1)));
     }
     for &(id, ttl) in &recorded.leases {
         if ttl.is_some() || kv.reader().lease(id)?.is_none() {
@@ -142,7 +142,7 @@ fn change_accounts(kv: &mut Kv, command: AuthCommand) -> Result<(), ReplayError>
     let kind = command.kind();
     match apply(kv, &Command::Auth(command))?.result {
         Err(refusal) if !is_grant => Err(ReplayError::Changes(format!(
-            "a `{kind}` from the change log cannot be applied to this snapshot: {refusal}"
+            "the `{kind}` operation in the change log cannot be applied to this snapshot: {refusal}"
         ))),
         Ok(_) | Err(_) => Ok(()),
     }

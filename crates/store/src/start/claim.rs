@@ -40,7 +40,8 @@ pub(crate) fn first(
         Some(joined) => Ok(joined.clone().identity(options, incarnation)),
         None if options.new_cluster => Identity::of(options, incarnation),
         None => Err(StartError::Configuration(format!(
-            "data directory {} is new, and this member has not obtained its identity from the running cluster",
+            "data directory {} is not initialized, and this member has not obtained its member ID from the cluster \
+             that it is joining",
             options.data_dir.display()
         ))),
     }
@@ -149,8 +150,8 @@ pub(crate) fn check_state(paths: &Paths, state: &SnapshotMeta, revision: i64, lo
     }
     Err(StartError::Configuration(format!(
         "the state file in {} comes from a restore, but the write-ahead log in {} belongs to an earlier cluster. \
-         Nothing was changed. Move both away and restore again, with --wal-dir if the log has its own directory. Do \
-         not copy individual files",
+         Nothing was changed. Move the state file and the log elsewhere and repeat the restore, with --wal-dir if the \
+         log has its own directory. Do not copy individual files",
         paths.state.display(),
         paths.log.display()
     )))
@@ -208,7 +209,8 @@ impl StartedMarker {
                 tracing::warn!(
                     %path,
                     %error,
-                    "could not record that this member has a write-ahead log; will retry at the next startup"
+                    "could not create the marker file that is used to detect a lost write-ahead log; will retry at the \
+                     next startup"
                 );
             }
         }));

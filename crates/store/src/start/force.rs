@@ -24,8 +24,8 @@ pub(super) fn is_wanted(disk: &dyn Disk, options: &Options, paths: &Paths) -> Re
         tracing::warn!(
             file = %paths.forced.display(),
             "ignoring --force-new-cluster, because it was already applied at a previous startup: remove the flag. If \
-             quorum really has been lost again, stop this member, delete the marker file shown in `file`, and start \
-             the member with the flag"
+             quorum really has been lost again, stop this member, delete the marker file named in this message's \
+             `file` field, and start the member with the flag"
         );
     } else {
         disk.remove(&paths.forced).and_then(|()| disk.sync_dir(&paths.member)).map_err(failed("remove"))?;

@@ -77,10 +77,10 @@ pub(super) async fn watch(store: Store, urls: Vec<String>, dialing: Dialing, pat
 fn conflict(url: &str) -> Conflict {
     let text = format!(
         "{HISTORY_CONFLICT}: split brain: this member was started with --force-new-cluster, but a cluster with the \
-         same ID is running without it at {url}. That cluster either removed this member or was also started with \
-         --force-new-cluster. This member has stopped serving requests, and both sides keep their data. To continue \
-         with the other cluster, stop this member, move its data directory aside, and add the member to that cluster. \
-         To continue with this member, stop the other cluster and wait {} seconds",
+         same ID is running without this member at {url}. That cluster either removed this member or was also started \
+         with --force-new-cluster. This member has stopped serving requests. No data has been deleted on either side. \
+         To continue with the other cluster, stop this member, move its data directory aside, and add the member to \
+         that cluster. To continue with this member, stop the other cluster and wait {} seconds",
         MEMORY.as_secs()
     );
     Conflict { isolated: true, text }

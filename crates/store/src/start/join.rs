@@ -208,9 +208,9 @@ impl Call<'_> {
         if found.bound {
             return Err(Refusal::Final(format!(
                 "member {id:x} has already been bootstrapped with a different data directory, and {dir} is empty. A \
-                 member that has lost its log and votes cannot safely rejoin under its old ID. Either put its original \
-                 data directory back, or remove the member and add it again: etcdctl member remove {id:x}, then \
-                 etcdctl member add {name} --peer-urls={urls}",
+                 member that has lost its Raft log and voting record cannot safely rejoin under its old ID. Either put \
+                 its original data directory back, or remove the member and add it again: `etcdctl member remove \
+                 {id:x}`, then `etcdctl member add {name} --peer-urls={urls}`",
                 id = found.id,
                 dir = options.data_dir.display(),
                 name = own.name,
@@ -260,13 +260,13 @@ impl Call<'_> {
         let mut why =
             format!("no member of cluster {:x} is registered with this member's peer URLs ({urls})", told.cluster_id);
         if unstarted.is_empty() {
-            let _ = write!(why, ": add the member first: etcdctl member add {} --peer-urls={urls}", own.name);
+            let _ = write!(why, ": add the member first: `etcdctl member add {} --peer-urls={urls}`", own.name);
         } else {
             let _ = write!(
                 why,
                 "; members that were added but have not started: {}. If this member is one of them, it was registered \
                  with different peer URLs: correct --initial-advertise-peer-urls and --initial-cluster, or change the \
-                 registered URLs with etcdctl member update",
+                 registered URLs with `etcdctl member update`",
                 unstarted.join("; ")
             );
         }

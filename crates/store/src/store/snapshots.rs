@@ -46,8 +46,7 @@ impl Store {
             Err(error) => {
                 tracing::warn!(
                     %error,
-                    "no leader can confirm that this member is up to date; the snapshot contains the member's local \
-                     data, which may be stale"
+                    "there is no leader, so the snapshot is taken from this member's local data, which may be stale"
                 );
                 SnapshotOrigin::Alone
             }

@@ -118,7 +118,8 @@ fn a_member_that_joins_must_ask_first() {
     let error = Cluster::empty().start(1, Options { new_cluster: false, ..options(1, 1) }).unwrap_err().to_string();
     assert_eq!(
         error,
-        "data directory /data is new, and this member has not obtained its identity from the running cluster"
+        "data directory /data is not initialized, and this member has not obtained its member ID from the cluster that \
+         it is joining"
     );
 }
 

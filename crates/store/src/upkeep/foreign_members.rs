@@ -107,9 +107,9 @@ fn left_behind(member: NodeId) -> Conflict {
     let text = format!(
         "{HISTORY_CONFLICT}: split brain: removed member {:x} is part of a separate quorum, which happens when former \
          members come back after --force-new-cluster. Those members may have writes that this cluster lacks. This \
-         member keeps serving requests, the former members do not, and both sides keep their data. To continue with \
-         this cluster, stop the former members, move their data directories aside, and add them as new members. To \
-         continue with their cluster, stop this cluster",
+         member keeps serving requests, but the former members do not. No data has been deleted on either side. To \
+         continue with this cluster, stop the former members, move their data directories aside, and add them as new \
+         members. To continue with the former members' cluster, stop this cluster",
         member.0
     );
     Conflict { isolated: false, text }
@@ -119,11 +119,12 @@ fn left_behind(member: NodeId) -> Conflict {
 /// cluster.
 fn left_by(address: &str) -> Conflict {
     let text = format!(
-        "{HISTORY_CONFLICT}: split brain: the member at {address} has removed this member, which is still part of a \
-         quorum. This happens when former members come back after --force-new-cluster. This member has stopped serving \
-         requests, and both sides keep their data. To continue with the other cluster, stop the members of this \
-         cluster, move their data directories aside, and add them to the other cluster as new members. To continue \
-         with this cluster, stop the other cluster and wait {} seconds",
+        "{HISTORY_CONFLICT}: split brain: the member at {address} reports that this member was removed from the \
+         cluster, but this member is still part of a separate quorum. This happens when former members come back after \
+         --force-new-cluster. This member has stopped serving requests. No data has been deleted on either side. To \
+         continue with the other cluster, stop the members of this cluster, move their data directories aside, and add \
+         them to the other cluster as new members. To continue with this cluster, stop the other cluster and wait {} \
+         seconds",
         MEMORY.as_secs()
     );
     Conflict { isolated: true, text }
@@ -137,10 +138,11 @@ fn explain(cluster: u64, isolated: bool) -> String {
         "This member keeps serving requests"
     };
     format!(
-        "{HISTORY_CONFLICT}: split brain: cluster {cluster:x} expects one of its own members at this member's address, \
-         which happens when only some members are restored. {state}, and both sides keep their data. To continue with \
-         this cluster, stop the members of the other cluster and wait {} seconds. To continue with the other cluster, \
-         move this member's data directory aside, then remove the member from that cluster and add it again",
+        "{HISTORY_CONFLICT}: split brain: another cluster ({cluster:x}) lists this member's address as one of its \
+         members, which happens when only some members are restored. {state}. No data has been deleted on either side. \
+         To continue with this cluster, stop the members of the other cluster and wait {} seconds. To continue with \
+         the other cluster, move this member's data directory aside, then remove the member from that cluster and add \
+         it again",
         MEMORY.as_secs()
     )
 }

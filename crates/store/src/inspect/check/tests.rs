@@ -197,7 +197,7 @@ fn entries_that_cannot_be_read_are_reported_up_to_a_limit() {
     look_at_entries(&seen(GROUP, vec![entry(1, &good)]), &mut Logged::new(), &mut found);
     assert!(found.is_empty());
     look_at_entries(&seen(GROUP, vec![entry(1, &good), entry(2, &bad)]), &mut Logged::new(), &mut found);
-    assert!(found.len() == 1 && found[0].starts_with("log: entry 2 (segment 3, byte 4): "), "{found:?}");
+    assert!(found.len() == 1 && found[0].starts_with("log: entry 2 (segment 3, offset 4): "), "{found:?}");
     look_at_entries(&seen(GROUP, (3..60).map(|index| entry(index, &bad)).collect()), &mut Logged::new(), &mut found);
     assert_eq!(found.len(), 20);
 }

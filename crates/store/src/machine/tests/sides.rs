@@ -384,7 +384,7 @@ fn a_snapshot_that_is_not_the_announced_one_is_refused() {
     assert!(machine.receive_end().unwrap());
     let position = LogPosition { index: Index(9), ..meta.position };
     let error = machine.install(&SnapshotMeta { position, ..meta }).unwrap_err();
-    assert!(error.reason.starts_with("received a snapshot that was announced as ") && !error.damaged, "{error:?}");
+    assert!(error.reason.starts_with("the received snapshot is inconsistent: ") && !error.damaged, "{error:?}");
 }
 
 #[test]

@@ -44,8 +44,8 @@ fn pieces_must_end_within_the_file() {
     let end = whole.len() - DIGEST_BYTES;
     let room = u32::try_from(end - HEADER_BYTES - 4).unwrap();
     for (length, expected) in [
-        (room + 1, "is corrupt at byte 128: a chunk extends past the end of the file"),
-        (u32::MAX, "is corrupt at byte 128: a chunk extends past the end of the file"),
+        (room + 1, "is corrupt at offset 128: a chunk extends past the end of the file"),
+        (u32::MAX, "is corrupt at offset 128: a chunk extends past the end of the file"),
         (room, "the end-of-snapshot marker is missing"),
         (room - 3, "the end-of-snapshot marker is missing"),
     ] {
@@ -81,7 +81,7 @@ fn a_header_of_another_state_is_noticed() {
     for at in [47, 55, 63] {
         let path = folder.file(&with_header(&whole, |bytes| bytes[at] ^= 1)); // index, term and revision
         let error = without_digest(&path).unwrap().summary(&mut |_| ()).unwrap_err().to_string();
-        assert!(error.contains("at byte 0: the header does not match"), "{error}");
+        assert!(error.contains("at offset 0: the header does not match"), "{error}");
     }
     let file = without_digest(&folder.file(&with_header(&whole, |bytes| bytes[47] ^= 1))).unwrap();
     let error = restore(&file, &folder.options("m0"), &mut |_| ()).unwrap_err().to_string();

@@ -62,9 +62,9 @@ fn of_several_members_at_one_address_the_one_that_has_not_started_counts() {
 fn a_member_whose_disk_is_known_does_not_begin_anew() {
     let Err(Refusal::Final(why)) = place(&told(vec![listed(0xab, "m2", "m2")]), &flags(&["m2"])) else { panic!() };
     let expected = "member ab has already been bootstrapped with a different data directory, and /data is empty. A \
-        member that has lost its log and votes cannot safely rejoin under its old ID. Either put its original data \
-        directory back, or remove the member and add it again: etcdctl member remove ab, then etcdctl member add m2 \
-        --peer-urls=http://m2:2380";
+                    member that has lost its Raft log and voting record cannot safely rejoin under its old ID. Either \
+                    put its original data directory back, or remove the member and add it again: `etcdctl member \
+                    remove ab`, then `etcdctl member add m2 --peer-urls=http://m2:2380`";
     assert_eq!(why, expected);
 }
 
@@ -98,7 +98,7 @@ fn a_list_that_does_not_fit_is_explained() {
             vec![listed(1, "m1", "m1")],
             &["m1", "m2"][..],
             "no member of cluster c1 is registered with this member's peer URLs (http://m2:2380): add the member \
-             first: etcdctl member add m2 --peer-urls=http://m2:2380",
+             first: `etcdctl member add m2 --peer-urls=http://m2:2380`",
         ),
         (
             vec![listed(1, "m1", "m1"), listed(7, "", "x"), listed(8, "", "y"), listed(9, "", "m3")],
@@ -106,7 +106,7 @@ fn a_list_that_does_not_fit_is_explained() {
             "no member of cluster c1 is registered with this member's peer URLs (http://m2:2380); members that were \
              added but have not started: 7 at http://x:2380; 8 at http://y:2380. If this member is one of them, it was \
              registered with different peer URLs: correct --initial-advertise-peer-urls and --initial-cluster, or \
-             change the registered URLs with etcdctl member update",
+             change the registered URLs with `etcdctl member update`",
         ),
         (
             vec![added.clone(), listed(1, "m1", "m1")],
