@@ -237,8 +237,7 @@ impl ServerConfig {
         let listened = [&config.listen_client, &config.listen_peer, &config.listen_client_http, &config.listen_metrics];
         config.tenants.check_apart(listened.into_iter().flatten())?;
         if config.name == "default" {
-            let warning = "--name is set to \"default\": give each member a unique name so that members can be told \
-                           apart";
+            let warning = "this member is named \"default\": give each member a unique name with --name";
             config.warnings.push(warning.to_owned());
         }
         config.check_ports()?;
@@ -370,7 +369,7 @@ fn timing(settings: &Settings) -> Result<(Duration, Duration), ConfigError> {
     if election < heartbeat * 5 {
         let problem = format!(
             "{election} ms is less than five times --heartbeat-interval ({heartbeat} ms), so a single delayed \
-             heartbeat could trigger an election: set it to at least {}",
+             heartbeat could trigger an election: set --election-timeout to at least {}",
             heartbeat * 5
         );
         return Err(value_error("election-timeout", problem));

@@ -103,8 +103,8 @@ fn name_members(found: Vec<Url>, own_name: &str, own_urls: &[Url]) -> Result<Str
         // During a change to TLS, a domain can have two records for a member. Only one of them is right.
         let twin = |other: &Url| (&other.host, other.port) == (&url.host, url.port) && other.scheme != url.scheme;
         if own_scheme != Some(url.scheme) && found.iter().any(twin) {
-            tracing::warn!(%url, "ignoring an SRV record: another record for the same address matches this member's \
-                                  URL scheme");
+            tracing::warn!(%url, "ignoring an SRV record: its address is published for both http and https, and this \
+                                  member uses the other scheme");
             continue;
         }
         let is_own = own_urls.iter().any(|own| own.is_same_place(url));

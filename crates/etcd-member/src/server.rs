@@ -91,7 +91,7 @@ async fn serve(config: &mut ServerConfig) -> Result<(), ServerError> {
     tokio::select! {
         found = discover(config) => found?,
         name = signals.next() => {
-            tracing::info!(signal = name, "stopping before discovery has completed");
+            tracing::info!(signal = name, "received a signal during cluster discovery; shutting down");
             return Ok(());
         }
     }
@@ -110,7 +110,7 @@ async fn serve(config: &mut ServerConfig) -> Result<(), ServerError> {
     let member = tokio::select! {
         member = Member::start(config, ports) => member?,
         name = signals.next() => {
-            tracing::info!(signal = name, "stopping before startup has completed");
+            tracing::info!(signal = name, "received a signal during startup; shutting down");
             return Ok(());
         }
     };
@@ -145,7 +145,7 @@ async fn serve(config: &mut ServerConfig) -> Result<(), ServerError> {
             tracing::warn!(
                 after = ?STOP_TIMEOUT,
                 "graceful shutdown timed out, possibly because the disk is full or unresponsive; exiting immediately. \
-                 No acknowledged write is lost"
+                 All acknowledged writes are already on disk"
             );
             std::process::exit(1);
         }

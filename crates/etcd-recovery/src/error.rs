@@ -20,28 +20,28 @@ pub enum BackupError {
     UnknownChange(i64),
     #[error("verification failed: {path} differs from the data that was written")]
     Altered { path: String },
-    #[error("{path} does not match {receipt}")]
+    #[error("{path} does not match the size and checksum recorded in {receipt}")]
     OtherThanReceipt { path: String, receipt: String },
     #[error("{path} contains a snapshot that does not match the file name")]
     Misnamed { path: String },
     #[error("backup {0} and the change log are from different clusters. Choose a different backup with --backup")]
     ForeignChanges(u32),
-    #[error("the change log after revision {reached} was written to {repository}, but is no longer there")]
+    #[error("the change log files after revision {reached} have disappeared from {repository}")]
     ChangesGone { reached: i64, repository: String },
     #[error("revisions {first} to {last} are missing from the change log")]
     MissingChanges { first: i64, last: i64 },
     #[error("the revisions after {0} were compacted before they were written to the change log")]
     ChangesCompacted(i64),
-    #[error("another cluster has recently written to {0}")]
+    #[error("another cluster has recently written to the backup directory {0}")]
     OtherWriter(String),
     #[error("member {0:x} writes unencrypted backups: set --backup-age-key-file on that member too")]
     UnencryptedWriter(u64),
     #[error(
-        "the cluster has no leader, so this member's data may be stale. To back it up anyway, use `kontiki snapshot \
-         save`"
+        "the cluster has no leader, so this member's data may be stale. To back up the data anyway, use `kontiki \
+         snapshot save`"
     )]
     NoLeader,
-    #[error("this member is not currently participating in its cluster")]
+    #[error("this member is not currently an active member of its Raft cluster")]
     NotTakingPart,
     #[error("this member's data has diverged from the cluster's: {0}")]
     Diverged(StoreError),

@@ -38,7 +38,7 @@ pub enum Unreachable {
     #[error("there is no backup")]
     NoBackup,
     #[error(
-        "that is earlier than the oldest usable backup, which has revision {} and was taken at {}",
+        "the target is earlier than the oldest usable backup, which has revision {} and was taken at {}",
         .0.revision,
         time::show(.0.time)
     )]
@@ -55,9 +55,9 @@ pub enum Unreachable {
     Gap { last: i64, until: u64, next: i64, next_time: u64 },
     /// `earlier` is the number of the backup to use if the clock was behind afterwards.
     #[error(
-        "a member's clock was wrong, so this time matches two different states. Revision {revision} was recorded at \
-         {}, but the later revision {} was recorded at {}. {}If the clock was ahead at the earlier revision, add \
-         --backup {}. Alternatively, use --revision",
+        "the requested time matches two different states, because a member's clock was wrong. Revision {revision} was \
+         recorded at {}, but the later revision {} was recorded at {}. {}If the clock was ahead at the earlier \
+         revision, add --backup {}. Alternatively, use --revision",
         time::show(*.saved_at),
         .base.revision,
         time::show(.base.time),

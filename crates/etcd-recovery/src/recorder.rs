@@ -246,8 +246,8 @@ impl Recorder<'_> {
         if number > 1 && past.chain.is_none() {
             tracing::warn!(
                 folder = repository.show(),
-                "this member's state does not follow from the existing backups, because its data directory was copied \
-                 or rolled back; keeping those backups and writing new ones to a separate directory"
+                "this member's data has diverged from the existing backups, because its data directory was copied or \
+                 rolled back; keeping those backups and writing new ones to a separate directory"
             );
         }
         shared.store.backups().branch.store(number, Relaxed);

@@ -184,8 +184,8 @@ impl<'c> Changes<'c> {
         let revision = self.revision;
         let when = |(moment, is_late)| format!("at {}{}", if is_late { "or before " } else { "" }, time::show(moment));
         let mut text = format!(
-            "The keys are as of revision {revision}, which was committed {}: backup {} (revision {}) plus {} later \
-             revisions.\n",
+            "The keys are as of revision {revision}, which was committed {}. Source: backup {} (revision {}). \
+             Revisions replayed from the change log: {}.\n",
             when(self.time),
             base.number,
             base.revision,
@@ -194,8 +194,8 @@ impl<'c> Changes<'c> {
         let _ = match (self.next, self.target) {
             (Some(next @ (_, true)), target) => writeln!(
                 text,
-                "WARNING: the next revision was committed {}. Its exact time was not recorded, so it may be part of \
-                 {target}. Use --revision to restore a later revision.",
+                "WARNING: the next revision was committed {}. Its exact time was not recorded, so {target} may include \
+                 that revision. Use --revision to restore a later revision.",
                 when(next)
             ),
             (Some(next), target) => writeln!(text, "This is {target}. The next revision was committed {}.", when(next)),
@@ -208,7 +208,7 @@ impl<'c> Changes<'c> {
             Some(first) => writeln!(
                 text,
                 "WARNING: from revision {first} on, the change log does not record when users, roles and leases \
-                 changed. Check them before clients connect."
+                 changed. Verify the restored users, roles and leases before clients connect."
             ),
             None => writeln!(text, "Users, roles and leases are restored to the same point in time."),
         };

@@ -26,7 +26,7 @@ pub enum Body {
 
 /// The response is incomplete. The connection or stream must not end as if it were complete.
 #[derive(Debug, thiserror::Error)]
-#[error("the response could not be completed")]
+#[error("the response was aborted before it was complete")]
 pub struct BrokenOff;
 
 /// Why a body has ended early.

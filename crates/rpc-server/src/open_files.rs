@@ -13,9 +13,10 @@ use kontiki_world::platform;
 /// # Errors
 /// If the system refuses, which is also logged. The limit then stays as it was, and the server can still be started.
 pub fn raise_open_files_limit() -> io::Result<Option<u64>> {
-    platform::current().raise_open_files_limit().inspect_err(
-        |error| tracing::warn!(%error, "cannot raise the open file limit, which restricts the number of connections"),
-    )
+    platform::current().raise_open_files_limit().inspect_err(|error| {
+        tracing::warn!(%error, "cannot raise the open file limit; the current limit caps the number of client \
+                                connections")
+    })
 }
 
 /// How many files this process may have open now.

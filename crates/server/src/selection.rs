@@ -136,7 +136,8 @@ impl Selection {
         let Some(record) = found.filter(admits) else { return Ok(None) };
         match self.names.iter().find(|name| **name != record.name) {
             Some(other) => Err(Status::invalid_argument(format!(
-                "kontiki: the request names two different tenants, {:?} and {other:?}: check the endpoint address",
+                "kontiki: the request is addressed to two different tenants, {:?} and {other:?}: check the endpoint \
+                 address",
                 record.name
             ))),
             None => Ok(Some(record)),

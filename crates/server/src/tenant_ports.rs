@@ -60,7 +60,7 @@ impl Ports {
         let Some(tenants) = server.store.tenants() else { return };
         let host = tenants.until_running().await;
         while let Err(error) = host.announce_ports(self.range.clone()).await {
-            tracing::debug!(%error, "cannot announce the tenant port range; retrying");
+            tracing::debug!(%error, "cannot publish this member's --tenant-ports range to the cluster; retrying");
             server.tenant_troubles.send_replace(troubles(&host, &mut 0)); // the directory may be damaged
             tokio::time::sleep(AGAIN / 10).await;
         }

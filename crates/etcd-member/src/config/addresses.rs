@@ -37,8 +37,8 @@ pub fn listened(settings: &Settings, flag: &'static str, warnings: &mut Vec<Stri
             // Whether [::] includes IPv4 addresses depends on the configuration of the system.
             same_port && every.host != url.host && (every.host == "0.0.0.0") == url.is_ipv4()
         };
-        let Some(every) = every.iter().find(is_among) else { return true };
-        warnings.push(format!("--{flag}: ignoring {url}, because {every} already covers that address"));
+        let Some(wildcard) = every.iter().find(is_among) else { return true };
+        warnings.push(format!("--{flag}: ignoring {url}, because the wildcard address {wildcard} already includes it"));
         false
     });
     Ok(urls)

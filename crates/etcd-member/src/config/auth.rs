@@ -33,7 +33,7 @@ impl AuthSettings {
         let bcrypt_cost = if BCRYPT_COSTS.contains(&cost) {
             u32::try_from(cost).expect("it lies in the range")
         } else {
-            warnings.push(format!("--bcrypt-cost: {cost} is not between 4 and 31; using {BCRYPT_COST} instead"));
+            warnings.push(format!("--bcrypt-cost: {cost} is not between 4 and 31; using the default of {BCRYPT_COST}"));
             BCRYPT_COST
         };
         let ttl = bounded(settings, "auth-token-ttl", 0, u64::from(u32::MAX))?;
@@ -52,7 +52,12 @@ fn token(text: &str, warnings: &mut Vec<String>) -> Result<String, ConfigError> 
     match parts.next().unwrap_or_default() {
         "simple" | "" => return Ok("simple".to_owned()),
         "jwt" => {}
-        other => return Err(value_error(flag, format!("unknown token type {other:?}: it must be simple or jwt,…"))),
+        other => {
+            return Err(value_error(
+                flag,
+                format!("unknown token type {other:?}: it must be `simple`, or `jwt` followed by its options"),
+            ));
+        }
     }
     let (mut sign_method, mut public_key, mut private_key) = ("", false, false);
     for part in parts.filter(|part| !part.is_empty()) {
@@ -80,11 +85,15 @@ fn token(text: &str, warnings: &mut Vec<String>) -> Result<String, ConfigError> 
         return Err(value_error(flag, format!("unknown sign-method {sign_method:?}: it must be one of {known}")));
     }
     if !public_key && !private_key {
-        return Err(value_error(flag, "jwt needs a key: set priv-key, or pub-key if this member only verifies tokens"));
+        return Err(value_error(
+            flag,
+            "JWT tokens require a key: set `priv-key`, or set `pub-key` if this member only verifies tokens",
+        ));
     }
     if sign_method.starts_with("HS") && !private_key {
-        let problem =
-            format!("{sign_method} requires priv-key, the path to a file with the secret shared by all members");
+        let problem = format!(
+            "{sign_method} requires `priv-key`, the path to a file that contains the secret shared by all members"
+        );
         return Err(value_error(flag, problem));
     }
     Ok(text.to_owned())
@@ -110,7 +119,7 @@ mod tests {
         assert!(warnings.len() == 1 && warnings[0].contains("\"leeway\""), "{warnings:?}");
         for (bad, why) in [
             ("jwt,sign-method=HS256,pub-key=a", "priv-key"),
-            ("jwt,sign-method=RS256,pub-key=", "needs a key"),
+            ("jwt,sign-method=RS256,pub-key=", "require a key"),
             ("jwt,sign-method=RS256,priv-key=a,ttl=0", "ttl"),
             ("jwt,sign-method=RS256,priv-key=a,ttl=-5m", "ttl"),
             ("jwt,colour", "option=value"),

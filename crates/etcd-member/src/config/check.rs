@@ -40,7 +40,9 @@ struct Checked {
 
 fn check(words: &[String], environment: &[(String, String)]) -> Result<Checked, String> {
     let read = flags::read(words, environment).map_err(|error| error.to_string())?;
-    let Request::Serve(settings) = read else { return Err("there is nothing to check".to_owned()) };
+    let Request::Serve(settings) = read else {
+        return Err("--check-config cannot be combined with --help, --help-all or --version".to_owned());
+    };
     let config = ServerConfig::settle(&settings).map_err(|error| error.to_string())?;
     for (role, files) in [(Role::Client, &config.client_tls), (Role::Peer, &config.peer_tls)] {
         readable(role, files)?;
@@ -66,7 +68,7 @@ fn as_file(settings: &Settings) -> String {
         }
         let text = match value {
             Value::Text(_) if flags::is_secret(flag) => {
-                let _ = writeln!(file, "# {flag} is set, and not shown here");
+                let _ = writeln!(file, "# {flag} is set, but its value is hidden");
                 continue;
             }
             Value::Text(text) => quoted(text),
@@ -130,10 +132,9 @@ mod tests {
         let shown = checked(&words, &[("ETCD_QUOTA_BACKEND_BYTES", "8e9")]).unwrap().settings;
         assert_eq!(
             shown,
-            "# discovery-password is set, and not shown here\n\
-             grpc-keepalive-interval: 5400s\ngrpc-keepalive-timeout: 1500ms\n\
-             initial-cluster: \"010=http://localhost:2380\"\nlog-outputs: stderr,/tmp/a\nname: \"010\"\n\
-             pre-vote: false\nquota-backend-bytes: 8000000000\n"
+            "# discovery-password is set, but its value is hidden\ngrpc-keepalive-interval: \
+             5400s\ngrpc-keepalive-timeout: 1500ms\ninitial-cluster: \"010=http://localhost:2380\"\nlog-outputs: \
+             stderr,/tmp/a\nname: \"010\"\npre-vote: false\nquota-backend-bytes: 8000000000\n"
         );
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("settings.yml");

@@ -113,7 +113,8 @@ impl Registry {
         match persist(|| read(context, &key, false)).await.first() {
             Some(found) => size(&found.value).map_err(|problem| self.fail(format!("{key} {problem}"))),
             None => Err(self.fail(format!(
-                "the discovery service does not know this token; write the expected number of members to the key {key}"
+                "no cluster size is registered for this discovery token; write the expected number of members to the \
+                 key {key} in the discovery service"
             ))),
         }
     }
@@ -129,7 +130,8 @@ impl Registry {
         if members.len() == size && members.iter().all(|kv| kv.key != own.as_bytes()) {
             let problem =
                 format!("all {size} initial members have already registered, and this member is not one of them");
-            return Err(self.fail(format!("{problem}; add it with `kontiki ctl member add`, or use a different token")));
+            let advice = "add this member with `kontiki ctl member add`, or use a different token";
+            return Err(self.fail(format!("{problem}; {advice}")));
         }
         Ok(members.iter().map(|kv| String::from_utf8_lossy(&kv.value).trim().to_owned()).collect())
     }
@@ -139,7 +141,7 @@ fn size(text: &[u8]) -> Result<usize, String> {
     let text = String::from_utf8_lossy(text);
     match text.trim().parse() {
         Ok(size) if size > 0 => Ok(size),
-        _ => Err(format!("has the value {text:?}, but must be the expected number of members")),
+        _ => Err(format!("has the value {text:?}, but must contain the cluster size as a positive integer")),
     }
 }
 

@@ -15,7 +15,7 @@ impl fmt::Display for Former {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Former::Gone(instead) => f.write_str(instead),
-            Former::Renamed(today) => write!(f, "it has been renamed to {today}"),
+            Former::Renamed(new_name) => write!(f, "it has been renamed to {new_name}"),
         }
     }
 }
@@ -25,8 +25,8 @@ const FILE_NAMES: &[(&str, &str)] = &[("experimental-snapshot-catch-up-entries",
 
 /// Names of etcd 2.0 to 3.4.
 const FORMER: &[(&str, Former)] = &[
-    ("debug", Former::Gone("use log-level instead")),
-    ("log-package-levels", Former::Gone("use log-level, which applies to all packages")),
+    ("debug", Former::Gone("use `log-level` instead")),
+    ("log-package-levels", Former::Gone("use `log-level`, which applies to all packages")),
     ("log-output", Former::Renamed("log-outputs")),
     ("ca-file", Former::Renamed("trusted-ca-file")),
     ("peer-ca-file", Former::Renamed("peer-trusted-ca-file")),

@@ -208,7 +208,7 @@ const BOOTSTRAP: &[Flag] = &[
         "initial-cluster-state",
         Text,
         "new",
-        "What a member with an empty data directory does: \"new\" bootstraps a new cluster, and \"existing\" joins a \
+        "How a member with an empty data directory starts: \"new\" bootstraps a new cluster, and \"existing\" joins a \
          running cluster to which the member has been added",
     ),
     used(
@@ -400,7 +400,7 @@ const BACKUPS: &[Flag] = &[
         Text,
         "5s",
         "How often new writes are saved to the change log (continuous backup), which enables point-in-time recovery. \
-         This is roughly how much data you lose if the whole cluster is lost. 0 disables the change log",
+         If the whole cluster is lost, you lose roughly the writes of the last interval. 0 disables the change log",
     ),
     own(
         "backup-by",
@@ -509,8 +509,8 @@ const WEB: &[Flag] = &[
         "tenant-idle-timeout",
         Duration,
         "30s",
-        "How long a tenant must have no requests and no open streams before it becomes dormant, from 1s to 8760h. A \
-         dormant tenant has no open files or timers, and wakes up on its next request",
+        "How long a tenant must be idle (no requests and no open streams) before it becomes dormant, from 1s to 8760h. \
+         A dormant tenant has no open files or timers, and wakes up on its next request",
     ),
     own(
         "console",

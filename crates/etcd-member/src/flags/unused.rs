@@ -32,8 +32,8 @@ const COMPACTED: &str = "compacted revisions are removed incrementally in the ba
 pub const COMPARED: &str = "corruption checks are always on: all data is checksummed, and members compare their data \
                             every five seconds";
 /// Why checkpoints of leases need no settings.
-pub const LEASES: &str = "the remaining TTL of a lease is always preserved, to within about half of its TTL or 5 \
-                          minutes";
+pub const LEASES: &str = "lease checkpointing is always on: a lease's remaining TTL is preserved to within about half \
+                          of its TTL or 5 minutes";
 const HEARTBEATS: &str = "an unresponsive member is detected by its missed heartbeats";
 
 /// The groups of `--help-all` after those of `--help`.
@@ -48,7 +48,7 @@ const IDLE: &[Flag] = &[
     idle("max-snapshots", Unsigned, "5", MAX_SNAPSHOTS),
     idle("max-wals", Unsigned, "5", NO_SNAPSHOT_FILES),
     idle("initial-election-tick-advance", Bool, "true", "a member always waits for a full election timeout at startup"),
-    idle("socket-reuse-port", Bool, "false", "a port is never shared between processes"),
+    idle("socket-reuse-port", Bool, "false", "Kontiki never shares a listening port with another process"),
     idle("discovery-fallback", Text, "exit", "it applies only to URL-based discovery, which has been removed"),
     idle("backend-batch-interval", Duration, "100ms", NO_BBOLT),
     idle("backend-batch-limit", Unsigned, "10000", NO_BBOLT),

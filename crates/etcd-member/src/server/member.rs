@@ -63,7 +63,8 @@ impl Member {
         let backups =
             config.backups.as_ref().map(|settings| BackupService::start(Host::real(), settings, &store)).transpose();
         backups.iter().flatten().for_each(|backups| drop(tokio::spawn(backups.follow_changes())));
-        let backups = backups.map_err(|error| value_error("backup-to", format!("cannot start a thread: {error}")))?;
+        let backups =
+            backups.map_err(|error| value_error("backup-to", format!("cannot start the backup thread: {error}")))?;
         let (close_door, closing) = oneshot::channel();
         let (report, door_failed) = watch::channel(None);
         let traced = traces.clone().map(|traces| traces as Arc<dyn Traces>);
@@ -74,7 +75,7 @@ impl Member {
             });
         let door = tokio::spawn(async move {
             if let Err(error) = serving.await {
-                report.send_replace(Some(format!("the client server failed: {error}")));
+                report.send_replace(Some(format!("cannot serve client requests: {error}")));
             }
         });
         Ok(Member { store, door, close_door, door_failed, traces, backups })

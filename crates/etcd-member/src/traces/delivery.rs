@@ -92,9 +92,10 @@ impl Courier {
         *request.metadata_mut() = self.environment.headers.clone();
         let outcome = match timeout(self.environment.timeout, otlp::export(self.channel.clone(), request)).await {
             Ok(Ok(response)) => match response.partial_success {
-                Some(partial) if partial.rejected_spans > 0 => {
-                    Err(format!("the collector rejected {} spans: {}", partial.rejected_spans, partial.error_message))
-                }
+                Some(partial) if partial.rejected_spans > 0 => Err(format!(
+                    "the collector rejected {} of the spans: {}",
+                    partial.rejected_spans, partial.error_message
+                )),
                 _ => Ok(()),
             },
             Ok(Err(status)) => Err(format!("{}: {}", status.code(), status.message())),

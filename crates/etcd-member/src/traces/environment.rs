@@ -29,11 +29,14 @@ impl Environment {
     /// Reads the variables; `variable` returns the value of one. Invalid values are ignored with a warning.
     pub fn read(variable: impl Fn(&str) -> Option<String>) -> Environment {
         let given = |name: &str| variable(name).filter(|value| !value.trim().is_empty());
-        let number = |name: &str, usual: u64| {
-            let Some(text) = given(name) else { return usual };
+        let number = |name: &str, default: u64| {
+            let Some(text) = given(name) else { return default };
             text.trim().parse().ok().filter(|&number| number > 0).unwrap_or_else(|| {
-                tracing::warn!("{name}={text}: must be a positive number; using {usual}");
-                usual
+                tracing::warn!(
+                    "ignoring environment variable {name}={text}: the value must be a positive integer; using the \
+                     default of {default}"
+                );
+                default
             })
         };
         // The variable for traces has precedence over the one for all exported data.

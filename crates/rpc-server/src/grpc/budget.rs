@@ -46,7 +46,7 @@ impl Charge {
         let Budget { used, limit, own } = &self.budget;
         let is_greedy = own.as_ref().is_some_and(|(own, modest)| own.fetch_add(bytes, Relaxed) + bytes > *modest);
         if used.fetch_add(bytes, Relaxed) + bytes > if is_greedy { limit / 4 * 3 } else { *limit } {
-            return Err(Status::resource_exhausted("the store is handling too many large requests; try again later"));
+            return Err(Status::resource_exhausted("the server is handling too many large requests; try again later"));
         }
         Ok(())
     }

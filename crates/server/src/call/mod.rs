@@ -158,7 +158,7 @@ async fn send_compressed(
     let result = match result {
         Ok(message) if message.len() > COMPRESSED_AT_ONCE_MAX => {
             let packing = tokio::spawn(async move { grpc::pack(message) });
-            packing.await.map_err(|_| Status::internal("the response could not be compressed"))
+            packing.await.map_err(|_| Status::internal("internal error while compressing the response"))
         }
         result => result.map(grpc::pack),
     };
@@ -197,7 +197,7 @@ async fn send_long(
         responses.finish(result.as_ref().map(|_| ()).map_err(Status::clone));
         result
     });
-    let result = sending.await.unwrap_or_else(|_| Err(Status::internal("the response could not be completed")));
+    let result = sending.await.unwrap_or_else(|_| Err(Status::internal("internal error while sending the response")));
     if let Ok(bytes) = &result {
         counters.sent(1, *bytes);
     }

@@ -43,7 +43,7 @@ pub(crate) fn requests(stream: RecvStream, bytes_max: usize, gzip: bool) -> Mess
 
 fn explain(error: ReadError) -> Status {
     match error {
-        ReadError::Broken(error) => Status::cancelled(format!("the request stream ended early: {error}")),
+        ReadError::Broken(error) => Status::cancelled(format!("cannot read the request stream: {error}")),
         ReadError::Incomplete => Status::internal("grpc: the request ended in the middle of a message"),
         ReadError::Flag(1) => Status::internal("grpc: compressed flag set with identity or empty encoding"),
         ReadError::Flag(other) => Status::internal(format!("grpc: received unexpected payload format {other}")),

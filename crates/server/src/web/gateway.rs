@@ -110,7 +110,7 @@ async fn unary(server: &Arc<Server>, info: &MethodInfo, terms: Terms, body: Body
 pub(super) async fn whole(mut body: Body, bytes_max: usize) -> Result<Bytes, Status> {
     let mut read = BytesMut::new();
     while let Some(data) = body.next().await {
-        let data = data.map_err(|error| Status::cancelled(format!("the request ended early: {error}")))?;
+        let data = data.map_err(|error| Status::cancelled(format!("cannot read the request body: {error}")))?;
         if read.len() + data.len() > bytes_max {
             return Err(Status::resource_exhausted(format!(
                 "the request is larger than the limit of {bytes_max} bytes"

@@ -190,7 +190,7 @@ impl Objects {
             }
             match self.body.next().await {
                 Some(Ok(data)) => self.pending.extend_from_slice(&data),
-                Some(Err(error)) => return Err(Status::cancelled(format!("the request ended early: {error}"))),
+                Some(Err(error)) => return Err(Status::cancelled(format!("cannot read the request body: {error}"))),
                 None => self.ended = true,
             }
         }

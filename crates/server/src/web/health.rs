@@ -201,7 +201,7 @@ pub(super) async fn check_that_none_is_downgraded(server: &Server) -> Result<(),
 }
 
 async fn told_by(server: &Server, member: &Member) -> Result<Told, Trouble> {
-    let transport = server.store.transport().ok_or_else(|| unseen("this member has no peer connections"))?;
+    let transport = server.store.transport().ok_or_else(|| unseen("this member is running without peer networking"))?;
     let told = transport.ask_status(NodeId(member.id), TIMEOUT).await;
     let told = told.map_err(|failure| match failure.is_about_tls() {
         true => unseen(&failure.to_string()),

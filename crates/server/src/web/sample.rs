@@ -25,7 +25,10 @@ const TOP: usize = 10;
 pub(super) async fn serve(server: &Arc<Server>, method: &Method, headers: &HeaderMap) -> Response<Body> {
     // Browsers send an origin with every POST. So no web page learns keys here, even if the gateway is switched off.
     if method != Method::POST || headers.contains_key(header::ORIGIN) {
-        return text(StatusCode::BAD_REQUEST, "this endpoint accepts only POST requests, and not from browsers\n");
+        return text(
+            StatusCode::BAD_REQUEST,
+            "this endpoint accepts only POST requests, and rejects requests from browsers\n",
+        );
     }
     match sample(server, headers).await {
         Ok(sample) => json_response(StatusCode::OK, sample.to_string()),

@@ -219,7 +219,7 @@ fn show(host: &Host, record: &Record, members: &[Member]) -> Value {
         "delayed_requests": replica.delayed,
         "recent_requests": replica.recent_requests,
         "backup_trouble": replica.backup_trouble,
-        "trouble": replica.trouble.or(replica.port_trouble).or_else(|| replica.is_repairing.then(|| "its replica is being repaired".to_owned())),
+        "trouble": replica.trouble.or(replica.port_trouble).or_else(|| replica.is_repairing.then(|| "the local replica is being repaired".to_owned())),
     })
 }
 
@@ -260,7 +260,7 @@ impl Upload {
         });
         while let Some(piece) = body.next().await {
             let piece =
-                piece.map_err(|error| Status::cancelled(format!("the snapshot upload ended early: {error}")))?;
+                piece.map_err(|error| Status::cancelled(format!("the snapshot upload was interrupted: {error}")))?;
             if sender.send(piece).await.is_err() {
                 break; // the writer has the reason
             }

@@ -45,8 +45,8 @@ pub(super) const CLIENT_TLS: &[Flag] = &[
         Text,
         "",
         "Path to the TLS client certificate for connections to the member's own client URLs",
-        "the member does not read the file, because its HTTP gateway needs no such connection. `kontiki doctor \
-         --config-file` connects with this certificate",
+        "the member does not read the file, because its HTTP gateway runs in-process and does not connect to the \
+         client URLs. `kontiki doctor --config-file` connects with this certificate",
     ),
     differs(
         "client-key-file",
