@@ -70,7 +70,7 @@ fn open_plain(
         None if address.is_empty() => Err(wrong("must not be empty")),
         None => match doubt(address).filter(|_| !Path::new(address).is_dir()) {
             Some(doubt) => Err(wrong(&format!(
-                "{doubt}. If you really mean a directory with this name, create the directory first"
+                "{doubt}. To use a local directory with this exact name, create the directory first"
             ))),
             None => Ok(open_directory(address)),
         },

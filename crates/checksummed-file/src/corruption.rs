@@ -10,7 +10,7 @@ use std::io;
 /// A block of the state file that is corrupt, or that the disk could not read. redb passes it on inside an
 /// [`io::Error`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("block {block} of the state file, at byte {offset}, {kind}")]
+#[error("block {block} of the state file (offset {offset}) {kind}")]
 #[doc(alias = "corruption")]
 pub struct BlockDamage {
     /// The number of the 4 KiB block that redb asked for; 0 for its header.
@@ -51,7 +51,7 @@ impl fmt::Display for DamageKind {
             DamageKind::Missing => "lies beyond the end of the file",
             DamageKind::Header => "has no intact copy of the header",
             DamageKind::Stranger => "belongs to a different file",
-            DamageKind::Length => "is the header of a longer file: the file is truncated",
+            DamageKind::Length => "specifies a length greater than the actual file size: the file is truncated",
         })
     }
 }

@@ -171,7 +171,7 @@ impl Sealed {
     fn accepts_writes(&self) -> io::Result<()> {
         let refuses = self.refuses.load(Ordering::Acquire);
         if refuses {
-            Err(io::Error::other("a checkpoint failed, and the state file was left unchanged"))
+            Err(io::Error::other("cannot write to the state file because an earlier checkpoint failed"))
         } else {
             Ok(())
         }
@@ -310,7 +310,7 @@ impl Sealed {
         if offset == 0 || !offset.is_multiple_of(BLOCK_LEN) || !len.is_multiple_of(BLOCK) {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidInput,
-                "the state file is read and written in whole blocks",
+                "reads and writes of the state file must be aligned to block boundaries",
             ));
         }
         let (block, end) = (offset / BLOCK_LEN, offset.saturating_add(len as u64).div_ceil(BLOCK_LEN));
@@ -395,7 +395,10 @@ impl Sealed {
     /// Stores the header, which the next sync writes to the file.
     fn write_content(&self, data: &[u8]) -> io::Result<()> {
         if data.len() > CONTENT_MAX {
-            return Err(io::Error::new(io::ErrorKind::InvalidInput, "the storage library's header is too large"));
+            return Err(io::Error::new(
+                io::ErrorKind::InvalidInput,
+                "the redb database header does not fit in the header of the state file",
+            ));
         }
         self.head().next = Some(data.to_vec());
         Ok(())
@@ -433,7 +436,10 @@ impl Sealed {
     /// Changes the length of the file, as redb counts it.
     pub fn set_len(&self, len: u64) -> io::Result<()> {
         if !len.is_multiple_of(BLOCK_LEN) {
-            return Err(io::Error::new(io::ErrorKind::InvalidInput, "the state file has whole blocks"));
+            return Err(io::Error::new(
+                io::ErrorKind::InvalidInput,
+                "the length of the state file must be a multiple of the block size",
+            ));
         }
         self.accepts_writes()?;
         let blocks = len / BLOCK_LEN;

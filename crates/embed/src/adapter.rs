@@ -327,7 +327,7 @@ impl<M: BatchMachine> EngineMachine for Adapter<M> {
     }
 
     fn stopped(&mut self, reason: &EngineError) {
-        tracing::error!(group = self.group().0, %reason, "a group has stopped");
+        tracing::error!(group = self.group().0, %reason, "a Raft group has stopped on this node because of an error");
         self.replica.set_loss(Some(reason.to_string()));
     }
 

@@ -31,21 +31,21 @@ impl fmt::Display for Conflict {
         write!(f, "split brain: this member has diverged from {}", members.join(" and "))?;
         self.why.iter().try_for_each(|why| write!(f, ": {why}"))?;
         let (state, majority, minority) = if self.isolated {
-            ("This member has stopped serving requests", "the other side's", "this member")
+            ("This member has stopped serving requests", "the other members", "this member")
         } else {
-            ("This member keeps serving requests", "this side's", "the diverged member")
+            ("This member keeps serving requests", "the members that agree with this member", "the diverged member")
         };
         write!(
             f,
-            ". {state}, and both sides keep their data. To continue with {majority} data, remove {minority} from the \
-             group on that side, and add a node with a new ID and an empty data directory. To continue with the data \
-             of {minority} instead, stop all members, start {minority} once with Builder::force_new_cluster, and add \
-             nodes with new IDs and empty data directories"
+            ". {state}, and no data has been deleted. To continue with the data of {majority}, remove {minority} from \
+             the group through one of those members, and add a node with a new ID and an empty data directory. To \
+             continue with the data of {minority} instead, stop all members, start {minority} once with \
+             Builder::force_new_cluster, and add nodes with new IDs and empty data directories"
         )?;
         if self.isolated && matches!(self.why, Some(Divergence::Fork(_))) {
             f.write_str(
-                ". If the other members are running on their latest data directories again, delete the file `forks` on \
-                 this node and restart it",
+                ". If the other members were started from outdated data directories and have since been restarted \
+                 from the current ones, delete the file `forks` on this node and restart it",
             )?;
         }
         Ok(())

@@ -169,7 +169,7 @@ pub struct PanicGuard<M: BatchMachine>(pub Arc<NodeContext<M>>);
 impl<M: BatchMachine> Drop for PanicGuard<M> {
     fn drop(&mut self) {
         if !self.0.has_stopped() {
-            self.0.fail("a thread of the node panicked; see stderr for the panic message".to_owned());
+            self.0.fail("one of this node's threads panicked; see stderr for the panic message".to_owned());
         }
     }
 }

@@ -29,7 +29,7 @@ impl fmt::Display for Divergence {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "this member's state has differed from that of {} since command {}: make the state machine deterministic, \
+            "this member's state diverged from the state of {} at log index {}: make the state machine deterministic, \
              and replace the member whose state is wrong",
             self.member, self.index.0
         )

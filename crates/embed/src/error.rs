@@ -80,8 +80,8 @@ pub enum Error {
     /// This call did not execute the command, because the session has already used this serial number or a higher one.
     /// The original result is no longer available.
     #[error(
-        "the session has already used this serial number or a higher one, and the result is no longer available: read \
-         the state instead"
+        "the session has already used this serial number or a higher one, and the command's result is no longer \
+         available: read the state machine to determine the outcome"
     )]
     ResultLost,
     /// The node already has this group, or is creating it.

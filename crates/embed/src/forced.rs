@@ -40,8 +40,8 @@ pub fn groups_to_force(
     let Some(earlier) = read(disk, &path).map_err(unreadable)? else {
         if ends.clone().next().is_none() {
             return Err(StartError::Settings(format!(
-                "Builder::force_new_cluster requires the data of an existing member, but {} has never received any \
-                 data: use a different member",
+                "Builder::force_new_cluster requires the data of an existing member, but the member in {} has never \
+                 received any data: use a different member",
                 dir.display()
             )));
         }

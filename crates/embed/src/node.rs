@@ -140,7 +140,7 @@ impl<M: BatchMachine> Node<M> {
     ) -> Result<Group<M>, Error> {
         let (common, members) = (&self.context.common, members.into_iter().collect::<BTreeSet<_>>());
         if !members.contains(&self.id()) || members.contains(&NodeId(0)) {
-            let reason = format!("the members of a new group must include {}, and cannot include n0", self.id());
+            let reason = format!("the members of a new group must include {}, and cannot include NodeId(0)", self.id());
             return Err(Error::Rejected { reason });
         }
         let (members, reservation) = (common.share(Configuration::of(members)), self.reserve_new(id)?);
@@ -267,7 +267,7 @@ impl<M: BatchMachine> Node<M> {
         }
         // Waiting for threads blocks.
         if let Err(error) = tokio::task::spawn_blocking(move || drop(running)).await {
-            tracing::error!(%error, "a thread of the node panicked");
+            tracing::error!(%error, "one of this node's threads panicked");
         }
     }
 

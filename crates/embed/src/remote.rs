@@ -153,8 +153,8 @@ impl From<ChangeOutcome> for Answer {
         };
         match refusal {
             ChangeRefusal::Behind { matched: Index(0), .. } => Answer::TooEarly(format!(
-                "{refusal}. Unless a snapshot is being transferred, the leader has never reached this node: check the \
-                 node's ID, and that it was started with Builder::join"
+                "{refusal}. Either a snapshot transfer is still in progress, or the leader has never reached the \
+                 node: check that the node ID is correct and that the node was started with Builder::join"
             )),
             ChangeRefusal::NotLeader(_)
             | ChangeRefusal::Transferring

@@ -447,7 +447,7 @@ impl<M: BatchMachine> Subject for Members<M> {
         let sessions: Vec<_> = states.iter().map(|state| state.replicated_sessions()).collect();
         for pair in sessions.windows(2) {
             if let Some(session) = pair[0].symmetric_difference(&pair[1]).next() {
-                let what = format!("only some members have {session:?}");
+                let what = format!("session {session:?} exists on some members but not on others");
                 return Err(Violation { property: "All members have the same sessions", at, what });
             }
         }

@@ -171,11 +171,9 @@ impl<M: BatchMachine> State<M> {
             && Mark::read(self.machine.stored_records()?)?
                 .is_none_or(|(stored, _)| stored.meta.position != mark.meta.position)
         {
-            return Err(
-                "stored_records did not return the records of the last batch: store Applied::records in apply_batch, \
-                 overwriting any existing record with the same key"
-                    .into(),
-            );
+            return Err("`stored_records` did not return the records of the last batch: store Applied::records in \
+                        `apply_batch`, overwriting any existing record with the same key"
+                .into());
         }
         Ok(())
     }
@@ -214,7 +212,9 @@ impl<M: BatchMachine> State<M> {
             Content::State => {}
             Content::SessionsAndState => *self.sessions() = Sessions::read(from)?,
             Content::Nothing => {
-                return Err("the checkpoint was written for a durable state machine, which stores its own state".into());
+                return Err("the checkpoint contains no state, because it was written for a durable state machine \
+                            (BatchMachine::DURABLE), which stores its state in its own files"
+                    .into());
             }
         }
         self.machine.load_snapshot(from)?;

@@ -129,7 +129,7 @@ impl States {
                     path = %path.display(),
                     %problem,
                     aside = %aside.display(),
-                    "some checkpoints were lost; moving the corrupt file aside"
+                    "a checkpoint file is corrupt and the checkpoints in it are lost; moving the file aside"
                 );
                 self.disk.rename(path, &aside).map(|()| BTreeMap::new()).map_err(io("rename", path.display()))
             }

@@ -93,18 +93,18 @@ impl Encoded<'_> {
     /// # Errors
     /// If the command is newer than `C`, or does not match that type.
     pub fn decode<C: TypedCommand>(self) -> Result<C, Failure> {
-        let newer = |what: &dyn std::fmt::Display| {
-            format!("{what}: upgrade this member to a version of the application that can read the proposed type")
-                .into()
+        let newer = |problem: &dyn std::fmt::Display| {
+            format!("{problem}: upgrade this member to a version of the application that can decode the command").into()
         };
         match self.version.cmp(&C::VERSION) {
             std::cmp::Ordering::Less => C::from_older(self),
-            std::cmp::Ordering::Equal => {
-                whole(self.bytes).map_err(|error| newer(&format_args!("the command does not match its type ({error})")))
-            }
-            std::cmp::Ordering::Greater => {
-                Err(newer(&format_args!("the command has version {}, not {}", self.version, C::VERSION)))
-            }
+            std::cmp::Ordering::Equal => whole(self.bytes)
+                .map_err(|error| newer(&format_args!("cannot decode the command as the expected type ({error})"))),
+            std::cmp::Ordering::Greater => Err(newer(&format_args!(
+                "the command has version {}, but this application supports only up to version {}",
+                self.version,
+                C::VERSION
+            ))),
         }
     }
 }
@@ -113,7 +113,7 @@ impl Encoded<'_> {
 fn whole<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Failure> {
     match postcard::take_from_bytes(bytes)? {
         (value, []) => Ok(value),
-        (_, rest) => Err(format!("{} unexpected trailing bytes", rest.len()).into()),
+        (_, rest) => Err(format!("unexpected trailing bytes: {}", rest.len()).into()),
     }
 }
 

@@ -115,7 +115,9 @@ impl Threads {
             let threads = self.clone();
             match std::thread::Builder::new().name("kontiki-apply".to_owned()).spawn(move || threads.work()) {
                 Ok(_) => (state.summoned, state.threads) = (true, state.threads + 1),
-                Err(error) => tracing::error!(%error, "cannot start a worker thread, so applying commands is delayed"),
+                Err(error) => {
+                    tracing::error!(%error, "cannot start a worker thread; commands will be applied with a delay")
+                }
             }
         }
     }

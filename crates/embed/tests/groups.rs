@@ -83,7 +83,7 @@ async fn what_cannot_be_done_is_refused_and_changes_nothing() {
     let node = Node::builder(NodeId(1)).in_memory().start(|_| Sum(7)).await.unwrap();
     assert_eq!(node.create_group(GROUP, ALONE).await.unwrap_err(), Error::GroupExists { group: GROUP });
     refused(node.create_group(GroupId(2), []).await, "must include n1");
-    refused(node.create_group(GroupId(2), [NodeId(0), NodeId(1)]).await, "cannot include n0");
+    refused(node.create_group(GroupId(2), [NodeId(0), NodeId(1)]).await, "cannot include NodeId(0)");
     refused(node.create_group(GroupId(u64::MAX), ALONE).await, "reserved");
     refused(node.remove_group(GroupId(2)).await, "has no group");
     refused(node.group(GROUP).split("").await, "the sum is odd");

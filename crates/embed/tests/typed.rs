@@ -68,7 +68,8 @@ async fn an_old_program_stops_at_a_new_command_and_the_new_one_reads_both() {
     let unreadable = group.propose_typed(Cents { note: None, cents: 5 }).await;
     assert!(matches!(unreadable, Err(Error::Rejected { .. })), "a skipped field would stop all members");
     assert_eq!(group.propose_typed(Cents { note: Some("tip".to_owned()), cents: 5 }).await, Err(Error::Unknown));
-    assert!(soon(old.stopped()).await.contains("the command has version 2, not 1: upgrade this member"));
+    let expected = "the command has version 2, but this application supports only up to version 1: upgrade this member";
+    assert!(soon(old.stopped()).await.contains(expected));
     old.shutdown().await;
 
     let new = Node::builder(NodeId(1)).data_dir(dir.path()).start(|_| Till::<Cents>(0, PhantomData)).await.unwrap();

@@ -59,7 +59,7 @@ pub struct Mend {
 impl std::fmt::Display for Mend {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Mend { entries, bytes, replaced, snapshot, took } = self;
-        write!(f, "fetched {entries} entries ({bytes} bytes), replaced {replaced} with committed entries, ")?;
+        write!(f, "entries fetched: {entries} ({bytes} bytes), uncommitted entries replaced: {replaced}, ")?;
         match snapshot {
             Some(position) => write!(f, "installed a snapshot at {position}")?,
             None => write!(f, "needed no snapshot")?,

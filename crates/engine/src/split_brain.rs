@@ -57,8 +57,8 @@ impl fmt::Display for Divergence {
         match self {
             Divergence::Founding => f.write_str(
                 "the cluster was bootstrapped twice, which can happen when a majority of the nodes start with empty \
-                 data directories, when a node that ran standalone is added, or when a restore is repeated on only \
-                 some of the nodes",
+                 data directories, when a node that previously ran as a single-node cluster is added, or when a \
+                 backup is restored again on only some of the nodes",
             ),
             Divergence::Restore => {
                 f.write_str("the nodes were restored from different states, or only some of the nodes were restored")

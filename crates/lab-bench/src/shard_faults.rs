@@ -134,7 +134,7 @@ impl Report {
         let ranges::Counts { splits, merges, moves } = self.changes;
         let mut text = format!(
             "{STORES} stores for {seconds} s, seed {seed}\n\
-             faults:     {kills} kills of one store, {kills_of_all} of all stores, {cuts} network partitions\n\
+             faults:     single-store kills: {kills}, whole-cluster kills: {kills_of_all}, network partitions: {cuts}\n\
              ranges:     at least {splits} splits, {merges} merges and {moves} moves; {ranges} ranges at the end\n"
         );
         for (name, Tally { acknowledged, refused, unknown }) in
@@ -146,10 +146,10 @@ impl Report {
             );
         }
         format!(
-            "{text}audits:     {audits} during the faults, all with the correct total\n\
+            "{text}audits:     {audits} during the faults, all with the correct total balance\n\
              recovery:   {seconds_to_recover:.1} s until every range was fully replicated again\n\
-             All acknowledged writes are present, no rejected write is present, the total is correct, and the ranges \
-             cover every key exactly once.\n"
+             All acknowledged writes are present, no rejected write is present, the total balance is correct, and \
+             the ranges cover every key exactly once.\n"
         )
     }
 }

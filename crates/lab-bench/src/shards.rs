@@ -78,10 +78,13 @@ async fn measure(args: &BenchArgs) -> Result<Report, Failure> {
     let mut hot_key = Vec::new();
     for clients in [1, args.clients] {
         let measured = hot_key::commits(client, &prefix("hot"), clients, time / 2).await;
-        hot_key.push(measured.map_err(|error| Failure::error(format!("transactions on one key: {error}")))?);
+        hot_key.push(
+            measured
+                .map_err(|error| Failure::error(format!("the single-key transaction benchmark failed: {error}")))?,
+        );
     }
     let feed = feed::cost([client, &cluster.other], &prefix("feed"), &value, args.clients, time).await;
-    let feed = feed.map_err(|error| Failure::error(format!("the change feed: {error}")))?;
+    let feed = feed.map_err(|error| Failure::error(format!("the change feed benchmark failed: {error}")))?;
     for prefix in [scanned, written] {
         client.raw(Space::Encoded).delete_span(reads::span(&prefix)).await.map_err(failed("deleting the keys"))?;
     }

@@ -55,7 +55,7 @@ impl Report {
             )?;
         }
         let pace = match (plan.rate, plan.arrivals) {
-            (Some(rate), Some(arrivals)) => format!("open loop, {rate}/s due ({arrivals:?})").to_lowercase(),
+            (Some(rate), Some(arrivals)) => format!("open loop, target rate {rate}/s ({arrivals:?})").to_lowercase(),
             _ => "closed loop".into(),
         };
         let order = if plan.sequential { "in order" } else { "in random order" };
@@ -89,7 +89,7 @@ impl Report {
             writeln!(text, "  {} x other errors", self.result.other_errors)?;
         }
         if let Some(conflicts) = self.result.conflicts {
-            writeln!(text, "{conflicts} transactions failed because their key had changed")?;
+            writeln!(text, "{conflicts} transactions failed because the key was modified concurrently")?;
         }
         if let Some(events) = &self.result.events {
             writeln!(
@@ -127,7 +127,7 @@ impl Report {
         if let (Some(disk), Some(summary)) = (&self.disk, result.latency_ms.filter(|_| writes(self.settings.operation)))
         {
             let ratio = summary.p50 / disk.p50_ms.max(1e-9);
-            writeln!(text, "the median operation took as long as {ratio:.1} syncs of {}", disk.directory)?;
+            writeln!(text, "the median latency is {ratio:.1} times the median fsync latency of {}", disk.directory)?;
         }
         Ok(())
     }
@@ -136,7 +136,7 @@ impl Report {
         let Some(open) = &self.result.open_loop else { return Ok(()) };
         writeln!(
             text,
-            "\n{} operations were due; {} were sent late ({}), by at most {:.3} ms; {} were not sent",
+            "\n{} operations were scheduled; {} were sent late ({}), by at most {:.3} ms; {} were not sent",
             open.due,
             open.sent_late,
             late(),
@@ -159,7 +159,8 @@ impl Report {
             let space = if position == 0 { "\n" } else { "" };
             writeln!(
                 text,
-                "{space}process {} {}: {:.2} s user, {:.2} s system; resident {:.1} MiB, before {:.1} MiB{}",
+                "{space}process {} {}: {:.2} s user, {:.2} s system; resident memory {:.1} MiB ({:.1} MiB before the \
+                 run){}",
                 process.pid,
                 process.name,
                 process.user_seconds,
@@ -178,11 +179,11 @@ impl Report {
     fn end(&self, text: &mut String) -> std::fmt::Result {
         let Figures { revision_before, revision_after, keys_deleted, .. } = &self.result;
         match revision_after {
-            Some(after) => writeln!(text, "\nrevision {revision_before} before, {after} after")?,
-            None => writeln!(text, "\nrevision {revision_before} before; the cluster is no longer responding")?,
+            Some(after) => writeln!(text, "\nrevision {revision_before} before the run, {after} after")?,
+            None => writeln!(text, "\nrevision {revision_before} before the run; the cluster is no longer responding")?,
         }
         match keys_deleted {
-            Some(deleted) => writeln!(text, "{deleted} keys were deleted"),
+            Some(deleted) => writeln!(text, "keys deleted: {deleted}"),
             None => writeln!(text, "keys under {:?} may remain (--cleanup deletes them)", self.settings.prefix),
         }
     }
@@ -201,20 +202,21 @@ mod tests {
             "server      127.0.0.1:2379 version 3.5.1, leader",
             "cluster     3 voters, 0 learners",
             "disk        /d: 1000 appends of 288 bytes, each synced: p50 1.000 ms, p99 2.000 ms, 900/s",
-            "load        put: 64 clients, 8 connections, open loop, 60/s due (fixed); 10000 keys of 32 bytes in \
-             random order, values of 256 bytes",
+            "load        put: 64 clients, 8 connections, open loop, target rate 60/s (fixed); 10000 keys of 32 \
+             bytes in random order, values of 256 bytes",
             "100 operations in 2.00 s: 50.0/s, 3 errors",
             "  2 x two",
-            "120 operations were due; 103 were sent late (over 1 ms), by at most 2.000 ms; 17 were not sent",
-            "process 7 etcd: 0.01 s user, 0.01 s system; resident 3.0 MiB, before 1.0 MiB",
+            "120 operations were scheduled; 103 were sent late (over 1 ms), by at most 2.000 ms; 17 were not sent",
+            "process 7 etcd: 0.01 s user, 0.01 s system; resident memory 3.0 MiB (1.0 MiB before the run)",
             "total for these processes: 200.0 µs of CPU time per operation",
-            "revision 10 before, 30 after",
+            "revision 10 before the run, 30 after",
         ] {
             assert!(text.lines().any(|found| found == line), "{line}\n{text}");
         }
         assert!(text.contains("\n(from sending)"), "{text}");
-        assert!(text.contains("the median operation took as long as 52."), "{text}");
+        assert!(text.contains("the median latency is 52."), "{text}");
         let closed = sample("get").text();
-        assert!(closed.contains("closed loop") && !closed.contains("due") && !closed.contains("syncs of"), "{closed}");
+        assert!(closed.contains("closed loop"), "{closed}");
+        assert!(!closed.contains("scheduled") && !closed.contains("fsync latency"), "{closed}");
     }
 }

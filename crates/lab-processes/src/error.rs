@@ -21,7 +21,7 @@ pub enum DemoError {
     )]
     OtherSize { path: PathBuf, found: usize, kind: &'static str },
     #[error(
-        "{path}: this is the data directory of a member or a store, not of a demo; use a different --data-dir",
+        "{path}: this data directory belongs to a regular member or store, not to a demo; use a different --data-dir",
         path = path.display()
     )]
     RealData { path: PathBuf },

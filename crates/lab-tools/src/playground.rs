@@ -47,8 +47,8 @@ pub fn run(args: &PlaygroundArgs) -> ExitCode {
     let done = match &args.out {
         Some(directory) => write(directory).map(|()| {
             println!(
-                "Wrote the playground to {}. Serve the directory with a web server; the page does not work as a local \
-                 file.",
+                "Wrote the playground to {}. Serve the directory with a web server; the page does not work when \
+                 opened from a file:// URL.",
                 directory.display()
             );
         }),

@@ -40,8 +40,9 @@ pub enum LogError {
     },
     /// Data that was durable has changed, and the log cannot know what it was.
     #[error(
-        "log: {} is corrupt at byte {offset}: {damage}. The lost data cannot be identified, so this node cannot \
-         safely continue. Remove the node from the cluster, then add a replacement with an empty data directory",
+        "log: {} is corrupt at byte {offset}: {damage}. It is impossible to determine which entries were lost, so \
+         this node cannot safely continue. Remove the node from the cluster, then add a replacement with an empty \
+         data directory",
         .file.display()
     )]
     #[doc(alias("corrupt", "corruption"))]
@@ -75,7 +76,7 @@ pub enum LogError {
     },
     /// The log belongs to another member or cluster.
     #[error(
-        "log: {} belongs to {found}, but this is {expected}; start this node with its own log directory",
+        "log: {} belongs to {found}, but this process is {expected}; start this node with its own log directory",
         .file.display()
     )]
     Foreign {
@@ -142,7 +143,10 @@ pub enum Damage {
     #[error("the header specifies unknown format {0}")]
     UnknownFormat(u32),
     /// The header's checksum is correct, but its numbers are impossible.
-    #[error("the header contains invalid numbers: segment {number}, first batch {first_sequence}, {length} bytes")]
+    #[error(
+        "the segment header contains invalid values: segment number {number}, first batch {first_sequence}, length \
+         {length} bytes"
+    )]
     Impossible {
         /// Number of the segment.
         number: u64,
@@ -178,8 +182,8 @@ pub enum Damage {
     ForeignHeader(Identity),
     /// Both copies of a durable batch's header are damaged, so its contents are unknown.
     #[error(
-        "batch {sequence} and its row in the ledger file are both invalid ({reason}), although the batch had been \
-         synced to disk ({proof})"
+        "batch {sequence} and its row in the ledger (the segment's index file) are both invalid ({reason}), although \
+         the batch had been synced to disk ({proof})"
     )]
     Identity {
         /// The batch that should be here.
@@ -198,13 +202,13 @@ pub enum Damage {
         reason: BatchProblem,
     },
     /// A row of a ledger is damaged.
-    #[error("a ledger row is invalid ({reason})")]
+    #[error("a row in the ledger (the segment's index file) is invalid ({reason})")]
     Row {
         /// What is wrong with it.
         reason: BatchProblem,
     },
     /// Rows of a ledger are missing.
-    #[error("the ledger rows of some synced batches are missing")]
+    #[error("the ledger (the segment's index file) has no rows for some batches that were synced to disk")]
     MissingRows,
     /// The segment does not continue the one before it.
     #[error("the segment starts with batch {found}, expected batch {expected} or later")]
@@ -285,7 +289,7 @@ pub enum BatchProblem {
     #[error("found batch {0} instead")]
     Sequence(u64),
     /// It was written here earlier, before the expected batch.
-    #[error("the batch is older than its ledger row")]
+    #[error("the batch is stale, left over from an earlier write at this offset")]
     Stale,
     /// Its header is valid, but its payloads are not.
     #[error("the payloads are corrupt or incomplete")]
@@ -322,7 +326,8 @@ pub enum Proof {
 pub enum Misfit {
     /// The new entries would leave a gap in the log.
     #[error(
-        "cannot append entries starting at {first} to a log that is compacted up to {compacted} and ends at {last}"
+        "cannot append entries starting at index {first} to a log that is compacted up to index {compacted} and ends \
+         at index {last}"
     )]
     Append {
         /// Index of the first new entry.
@@ -334,7 +339,8 @@ pub enum Misfit {
     },
     /// The log does not contain the position to compact.
     #[error(
-        "cannot compact up to {position}: the log ends at {last}, and its term at the requested index is {found:?}"
+        "cannot compact up to {position}: the log does not contain that entry (last index: {last}, term at the \
+         requested index: {found:?})"
     )]
     Compact {
         /// The position.

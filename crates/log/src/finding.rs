@@ -10,7 +10,10 @@ use crate::error::{BatchProblem, Damage};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Finding {
     /// A write that a crash interrupted was cut off the end of the log. It was never reported as durable.
-    #[error("log: {}: truncated a write that a crash interrupted at byte {offset}: {problem}", .file.display())]
+    #[error(
+        "log: {}: truncated a write at offset {offset} that was left incomplete by a crash: {problem}",
+        .file.display()
+    )]
     Cut {
         /// The last segment.
         file: PathBuf,
@@ -21,7 +24,7 @@ pub enum Finding {
     },
     /// Payloads that were durable are damaged. If the log still needs them, they are now a gap.
     #[error(
-        "log: {}: {group} lost entries {first} to {last} at byte {offset}: {damage}{}",
+        "log: {}: {group} lost entries {first} to {last} because of corruption at offset {offset}: {damage}{}",
         .file.display(), if *.needed { "" } else { " (no longer needed)" }
     )]
     Lost {
@@ -69,7 +72,10 @@ pub enum Finding {
         damage: Damage,
     },
     /// A segment's file is missing, or shorter than it was when it was created.
-    #[error("log: {}: {damage}; the segment's ledger (index file) still identifies the lost entries", .file.display())]
+    #[error(
+        "log: {}: {damage}; the segment's ledger (index file) still records which entries were lost",
+        .file.display()
+    )]
     Short {
         /// The segment.
         file: PathBuf,
@@ -98,7 +104,7 @@ pub enum Finding {
         error: String,
     },
     /// A part of a file cannot be read. The log treats it as damaged.
-    #[error("log: {}: cannot read {bytes} bytes at byte {offset}: {error}", .file.display())]
+    #[error("log: {}: cannot read {bytes} bytes at offset {offset}: {error}", .file.display())]
     Unreadable {
         /// The file.
         file: PathBuf,

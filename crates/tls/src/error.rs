@@ -19,19 +19,21 @@ pub enum HandshakeError {
     #[error("the TLS handshake timed out after {0:?}")]
     Timeout(Duration),
     /// The other side does not use TLS.
-    #[error("the other side does not use TLS; check that the URLs use the same scheme (http or https) on both sides")]
+    #[error(
+        "the remote host does not use TLS; check that the client and server URLs use the same scheme (http or https)"
+    )]
     NotTls,
     /// The other side closed the connection during the handshake, often because it does not expect TLS.
     #[error(
-        "the other side closed the connection during the TLS handshake; check that it uses https, and whether it \
-         requires a client certificate"
+        "the remote host closed the connection during the TLS handshake; check that the host uses https, and whether \
+         it requires a client certificate"
     )]
     Closed,
     /// TLS reported an error.
     #[error("the TLS handshake failed: {0}")]
     Failed(String),
     /// The certificate is valid, but not for the address that the other side connects from.
-    #[error("the certificate does not match the address that the peer connects from: {0}")]
+    #[error("the peer's certificate does not match the source address of its connection: {0}")]
     Address(String),
     /// The name to dial is not a valid host name.
     #[error("{0:?} is not a valid host name for a certificate")]

@@ -129,10 +129,10 @@ fn alert(error: &(dyn std::error::Error + 'static)) -> Option<AlertDescription> 
 }
 
 /// Begins what [`explain`] says about a refused certificate. Programs get [`CertificateProblem`] instead.
-pub const CERTIFICATE_REFUSED: &str = "the other side does not accept the certificate";
+pub const CERTIFICATE_REFUSED: &str = "the remote host rejected the local certificate";
 
 /// Begins what it says about a missing one.
-pub const CERTIFICATE_WANTED: &str = "the other side wants a certificate";
+pub const CERTIFICATE_WANTED: &str = "the server requires a client certificate";
 
 /// Explains an alert from the other side. `shown` is the certificate that it is about.
 fn told(alert: AlertDescription, shown: Option<&str>) -> String {
@@ -140,7 +140,7 @@ fn told(alert: AlertDescription, shown: Option<&str>) -> String {
     let certificate = format!("{CERTIFICATE_REFUSED}{shown}");
     match alert {
         AlertDescription::UnknownCA => {
-            format!("{certificate}: the issuing certificate authority (CA) is not in the other side's trusted CA file")
+            format!("{certificate}: the issuing certificate authority (CA) is not in the remote host's trusted CA file")
         }
         AlertDescription::CertificateExpired => {
             format!("{certificate}: the certificate has expired or is not yet valid; renew it, or check the clocks")
@@ -149,10 +149,12 @@ fn told(alert: AlertDescription, shown: Option<&str>) -> String {
         AlertDescription::UnsupportedCertificate => {
             format!("{certificate}: the certificate's extended key usage does not permit this use")
         }
-        AlertDescription::AccessDenied => format!("{certificate}: the certificate has none of the allowed names"),
+        AlertDescription::AccessDenied => {
+            format!("{certificate}: the certificate does not contain any of the names that the remote host allows")
+        }
         AlertDescription::BadCertificate | AlertDescription::CertificateUnknown => {
             format!(
-                "{certificate}, possibly because of a name mismatch; see the other side's log for details ({alert:?})"
+                "{certificate}, possibly because of a name mismatch; see the remote host's log for details ({alert:?})"
             )
         }
         AlertDescription::CertificateRequired => {
@@ -161,12 +163,14 @@ fn told(alert: AlertDescription, shown: Option<&str>) -> String {
                  --key)"
             )
         }
-        AlertDescription::ProtocolVersion => "the two sides have no TLS version in common (--tls-min-version, \
-                                              --tls-max-version)"
-            .to_owned(),
-        AlertDescription::HandshakeFailure => "the two sides have no cipher suite, TLS version or key type in common, \
-                                               or the other side requires a client certificate and none was presented"
-            .to_owned(),
-        other => format!("the other side closed the connection with the TLS alert {other:?}"),
+        AlertDescription::ProtocolVersion => {
+            "the client and server have no TLS version in common (--tls-min-version, --tls-max-version)".to_owned()
+        }
+        AlertDescription::HandshakeFailure => {
+            "the client and server have no cipher suite, TLS version or key type in common, or the server requires a \
+             client certificate and none was presented"
+                .to_owned()
+        }
+        other => format!("the remote host closed the connection with the TLS alert {other:?}"),
     }
 }

@@ -159,7 +159,7 @@ async fn refusals_say_why_on_both_sides() {
     assert!(client.contains("does not permit this use"), "{client}");
     let [server, client] = said(&acceptor, None, "ca.crt", "localhost").await;
     assert!(server.contains("presented no certificate"), "{server}");
-    assert!(client.contains("wants a certificate"), "{client}");
+    assert!(client.contains("requires a client certificate, but"), "{client}");
     // The client refuses the server's certificate.
     let [server, client] = said(&acceptor, Some("server"), "stranger.crt", "localhost").await;
     assert!(client.contains("CN=etcd-ca") && client.contains("stranger.crt (--cacert)"), "{client}");
@@ -217,7 +217,7 @@ async fn who_writes_first_learns_the_reason_too() {
         }
     };
     let error = tokio::time::timeout(LIMIT, failed).await.unwrap();
-    assert!(error.to_string().contains("wants a certificate"), "{error}");
+    assert!(error.to_string().contains("requires a client certificate, but"), "{error}");
 }
 
 #[test]

@@ -61,7 +61,7 @@ pub(crate) async fn accept(shared: Arc<TransportState>, listener: Listening, tls
                 Ok((stream, address)) if handshakes.len() < shared.options.handshakes_max => {
                     handshakes.spawn(welcome(shared.clone(), tls.clone(), stream, address));
                 }
-                Ok((_, address)) => shared.warn_inbound(address, "too many handshakes are in progress"),
+                Ok((_, address)) => shared.warn_inbound(address, "too many peer handshakes are in progress"),
                 Err(error) => {
                     if shared.warnings.is_due() {
                         tracing::warn!(%error, "cannot accept a peer connection; retrying");
@@ -257,7 +257,9 @@ impl Receiver {
                 Ok(Packet::Frame(_) | Packet::Batch(_)) => {
                     return (
                         batch,
-                        Err(Ended::Failed("received a frame of the wrong class for this connection".to_owned())),
+                        Err(Ended::Failed(
+                            "protocol error: received a frame type that is not allowed on this connection".to_owned(),
+                        )),
                     );
                 }
                 Ok(Packet::Ping(stamp)) => {

@@ -34,7 +34,7 @@ enum DialError {
     Handshake(#[from] HandshakeError),
     #[error(transparent)]
     Ask(#[from] AskFailure),
-    #[error("this node is not allowed to connect to the node at this address")]
+    #[error("this node declined to connect after checking the identity of the node at the peer's address")]
     Prevented,
     #[error("no response within {0:?}")]
     Timeout(Duration),

@@ -35,7 +35,7 @@ pub enum FrameError {
         kind: u8,
     },
     /// The frame ends in the middle of a field.
-    #[error("frame is truncated in {what} at offset {offset}")]
+    #[error("frame is truncated in the field `{what}` at offset {offset}")]
     Truncated {
         /// The field.
         what: &'static str,
@@ -43,7 +43,7 @@ pub enum FrameError {
         offset: usize,
     },
     /// A field has an impossible value.
-    #[error("{what} at offset {offset} cannot be {value}")]
+    #[error("frame field `{what}` at offset {offset} has the invalid value {value}")]
     Invalid {
         /// The field.
         what: &'static str,
@@ -53,7 +53,7 @@ pub enum FrameError {
         value: u64,
     },
     /// The frame continues after its last field.
-    #[error("{extra} unexpected bytes after the frame's last field, at offset {offset}")]
+    #[error("unexpected data after the frame's last field (offset {offset}, length {extra})")]
     Trailing {
         /// Position where the frame should have ended.
         offset: usize,

@@ -35,11 +35,14 @@ const REFUSAL_BYTES_MAX: usize = 1024;
 pub(crate) enum HandshakeError {
     #[error(transparent)]
     Io(#[from] io::Error),
-    #[error("the other side does not use Kontiki's peer protocol; check that the address is a peer address")]
+    #[error(
+        "the remote host does not use Kontiki's peer protocol; check that the peer address has the correct host and \
+         port"
+    )]
     NotKontiki,
     #[error(
-        "the other side uses TLS, but this connection is plaintext; check that the peer URLs use the same scheme (http \
-         or https) on both sides"
+        "the remote host uses TLS, but this node expects plaintext; check that the peer URLs use the same scheme \
+         (http or https) on both nodes"
     )]
     Tls,
     #[error(
@@ -111,7 +114,8 @@ impl Hello {
             return Some(format!(
                 "cluster id mismatch: this node belongs to cluster {:x}, but the peer at {address} belongs to cluster \
                  {:x}. In the etcd store, check --initial-cluster-token and --initial-cluster; if both nodes were \
-                 imported from etcd, they had different data (see `kontiki import --help`)",
+                 imported from etcd, the mismatch means that they had different data at the time of the import (see \
+                 `kontiki import --help`)",
                 ours.cluster_id, theirs.cluster_id
             ));
         }
@@ -124,9 +128,9 @@ impl Hello {
         }
         (!known).then(|| {
             format!(
-                "unknown peer: the peer at {address} identifies itself as node {}, which node {} does not know as part \
-                 of the cluster; add it to the cluster, or check the list of initial nodes (--initial-cluster in the \
-                 etcd store)",
+                "unknown peer: the peer at {address} identifies itself as node {}, which is not in the cluster \
+                 membership known to node {}; add the peer to the cluster, or check the list of initial nodes \
+                 (--initial-cluster in the etcd store)",
                 theirs.member_id, ours.member_id
             )
         })
@@ -231,7 +235,7 @@ pub(crate) async fn open(
         return Err(HandshakeError::Refused { reason, removed: removed && called });
     }
     if identity.cluster_id != hello.identity.cluster_id || identity.member_id != hello.expected {
-        return Err(HandshakeError::Damaged("the connection was accepted by a different node than expected"));
+        return Err(HandshakeError::Damaged("a different node is responding at the peer's address"));
     }
     Ok(identity.boot)
 }
@@ -378,7 +382,7 @@ mod tests {
         );
         for identity in [other_cluster, other_member] {
             let error = dialed(&Answer { identity, refusal: None, removed: false }.encode()).await.unwrap_err();
-            assert!(error.to_string().contains("a different node than expected"), "{error}");
+            assert!(error.to_string().contains("a different node is responding"), "{error}");
         }
         for (identity, said, believed) in
             [(OURS, true, true), (OURS, false, false), (other_cluster, true, false), (other_member, true, false)]

@@ -195,7 +195,7 @@ impl Peer {
             .as_ref()
             .is_some_and(|current| current.boot == boot && current.sequence > hello.sequence);
         if newer {
-            return Err("outdated connection: the same process has opened a newer one".to_owned());
+            return Err("outdated connection: the same peer process has already opened a newer connection".to_owned());
         }
         self.meet(&mut state, boot, hello.class);
         state.accepted_count += 1;

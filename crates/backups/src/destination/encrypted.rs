@@ -317,7 +317,7 @@ impl Destination for Encrypted {
         }
         Err(invalid_keys(format!(
             "the keys in {} cannot be used together for encryption. To write backups, use either only post-quantum \
-             keys or only classic keys. Commands that only read backups accept a mix of both",
+             keys or only classic keys. Mixing both types is allowed only for reading backups",
             self.key_file
         )))
     }
@@ -443,7 +443,7 @@ mod tests {
             own.write("c/2", b"")
                 .unwrap_err()
                 .to_string()
-                .contains("no longer contains any of the keys that it had at startup")
+                .contains("no longer contains any of the keys that were loaded at startup")
         );
         own.remove("a/before").and_then(|()| plain.remove("a/1")).unwrap();
         assert_eq!(own.list("a/").unwrap().files.len(), 5);

@@ -17,8 +17,8 @@ pub enum DestinationError {
     #[error("{path} is corrupt: it does not begin with an age header")]
     NotEncrypted { path: String },
     #[error(
-        "{key_file} no longer contains any of the keys that it had at startup: add a previous key back alongside the \
-         new key, and restart"
+        "{key_file} no longer contains any of the keys that were loaded at startup: add one of the previous keys back \
+         to the file, alongside the new key, and restart"
     )]
     KeysReplaced { key_file: String },
     #[error(
@@ -28,7 +28,8 @@ pub enum DestinationError {
     WriterHasNoKey { destination: String, flag: String },
     #[error(
         "the backups in {destination} are encrypted with a different key: add that key to the file given in {flag}, \
-         which is read at startup. If the key is lost, or the only backup is corrupt, choose a different destination"
+         which is read at startup. If the key is lost, or if the destination holds only one backup and that backup is \
+         corrupt, choose a different destination"
     )]
     WriterHasOtherKey { destination: String, flag: String },
 }
@@ -52,8 +53,8 @@ pub enum Cause {
     #[error(transparent)]
     Interrupted(#[from] Interrupted),
     #[error(
-        "earlier operations are still hanging: check that the file server is reachable. If you have remounted the file \
-         system, restart this process"
+        "earlier operations are still hanging on this backup destination: check that the file server is reachable. If \
+         you have remounted the file system, restart this process"
     )]
     StillHanging,
 }

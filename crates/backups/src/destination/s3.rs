@@ -240,7 +240,8 @@ impl Destination for S3 {
                 }
                 // With half a list, a restore would give an old state as the latest.
                 Some(next) if asked.contains(&next) => {
-                    let explanation = "the S3 service did not return the rest of the listing".to_owned();
+                    let explanation =
+                        "the listing is incomplete because the S3 service repeated a continuation token".to_owned();
                     return Err(self.failure("list", directory, explanation));
                 }
                 Some(next) => asked.push(next),

@@ -116,8 +116,8 @@ impl<M: BatchMachine> Adapter<M> {
             None if self.work().full.replace(Retry::Later).is_some() => {}
             None => tracing::error!(
                 group = self.group().0,
-                "cannot write a checkpoint because the disk is full: the log is not compacted, and this member rejects \
-                 commands while it is the leader. Free some disk space"
+                "cannot write a checkpoint because the disk is full: the Raft log cannot be compacted, and this \
+                 member will reject commands whenever it is the leader. Free up disk space"
             ),
         }
         self.answer_checkpoint_callers();
@@ -137,7 +137,7 @@ impl<M: BatchMachine> Adapter<M> {
         if let Some(work) = &mut self.work {
             (work.lost, work.has_imported, work.scrub) = (false, false, None);
             if work.full.take().is_some() {
-                tracing::info!(group = self.replica.id.0, "the disk has space for checkpoints again");
+                tracing::info!(group = self.replica.id.0, "there is enough disk space for checkpoints again");
             }
         }
     }
@@ -173,7 +173,7 @@ impl<M: BatchMachine> Adapter<M> {
         let ready = self.work().receiving.take().and_then(|receiving| receiving.take_ready());
         let (received, saved) = ready.filter(|(_, saved)| saved.meta == *meta).ok_or_else(|| MachineError {
             group: group.0,
-            reason: format!("the snapshot received at {} is incomplete", meta.position),
+            reason: format!("the received snapshot (log position {}) is incomplete", meta.position),
             damaged: false,
         })?;
         // This comes before the new file gets its name. Otherwise a checkpoint that is being written could replace it.

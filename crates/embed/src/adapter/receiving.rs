@@ -80,7 +80,7 @@ impl<M: BatchMachine> Receiving<M> {
             Ok(_) => {
                 tracing::warn!(
                     group = group.0,
-                    "a received snapshot does not match the snapshot that the sender announced"
+                    "the metadata in a received snapshot does not match the metadata sent at the start of the transfer"
                 );
                 Ok(false)
             }
@@ -88,7 +88,7 @@ impl<M: BatchMachine> Receiving<M> {
                 tracing::warn!(
                     group = group.0,
                     problem = %file.problem,
-                    "a received snapshot is corrupt, or the sender failed to complete it"
+                    "a received snapshot is corrupt or incomplete"
                 );
                 Ok(false)
             }

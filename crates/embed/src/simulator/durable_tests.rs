@@ -335,7 +335,7 @@ fn a_machine_that_breaks_a_promise_is_found() {
         (Flaw::NoSync, "had reported commands up to"),
         (Flaw::RecordsFirst, "none lost: false"),
         (Flaw::RecordsLate, "none doubled: false"),
-        (Flaw::NotDeterministic, "has differed from that of"),
+        (Flaw::NotDeterministic, "diverged from the state of"),
     ] {
         let mut violations = (0..60).filter_map(|seed| run::<true>(seed, Profile::Crashes, flaw).err());
         assert!(violations.any(|violation| violation.what.contains(words)), "{flaw:?} was not found");

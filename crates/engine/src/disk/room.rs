@@ -32,10 +32,10 @@ impl Room {
         match (self.left, left) {
             (None, Some(bytes_left)) => tracing::error!(
                 bytes_left,
-                "the disk of the write-ahead log is full: this node rejects all writes that need more space; free some \
+                "the write-ahead log disk is full: this node is rejecting all writes that need more space; free up \
                  space on the disk"
             ),
-            (Some(_), None) => tracing::info!("the disk of the write-ahead log has free space again"),
+            (Some(_), None) => tracing::info!("the write-ahead log disk has free space again"),
             (None, None) | (Some(_), Some(_)) => {}
         }
         self.left = left;

@@ -59,7 +59,7 @@ impl Stall {
         if std::mem::take(&mut self.stage) != Stage::Fine {
             tracing::info!(
                 ?took,
-                "the disk of the write-ahead log has recovered from a stall; this node is acknowledging entries again"
+                "the write-ahead log disk has recovered from a stall; this node is acknowledging entries again"
             );
         }
     }
@@ -77,7 +77,7 @@ impl Stall {
         if self.stage == Stage::Fine && under_way >= limit {
             tracing::warn!(
                 ?under_way,
-                "the disk of the write-ahead log has stalled: this node cannot acknowledge new entries until the disk \
+                "the write-ahead log disk has stalled: this node cannot acknowledge new entries until the disk \
                  recovers"
             );
             self.stage = Stage::Hangs;

@@ -133,8 +133,9 @@ impl<S: StateMachine> Engine<S> {
                 tracing::warn!(
                     group = child.0,
                     parent = parent.0,
-                    "a newly split group has no quorum yet, so its parent group cannot write checkpoints and the log \
-                     keeps growing: start the nodes that hold the other replicas, or remove the new group"
+                    "a group created by a split has no quorum yet, so its parent group cannot write checkpoints and \
+                     the Raft log keeps growing: start the nodes that hold the new group's other replicas, or remove \
+                     the new group"
                 );
             }
         }

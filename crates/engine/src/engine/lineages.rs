@@ -234,9 +234,12 @@ impl<S: StateMachine> Engine<S> {
 
     fn save_forks(&mut self) {
         let Lineages { file: Some(file), forked, is_unsaved, .. } = &mut self.lineages else { return };
-        let saved = file
-            .save(forked)
-            .inspect_err(|error| tracing::error!(%error, "cannot save the file that records diverged logs; retrying"));
+        let saved = file.save(forked).inspect_err(|error| {
+            tracing::error!(
+                %error,
+                "cannot save the `forks` file, which records that this node's log has diverged (split brain); retrying"
+            )
+        });
         *is_unsaved = saved.is_err();
     }
 

@@ -49,9 +49,9 @@ impl<S: StateMachine> Group<S> {
                 group = self.replica.id.0,
                 first = first.0,
                 last = self.seals.recovered.0,
-                "the leader is overwriting log entries that this node stored before it restarted. This is normal after \
-                 a crash, because those entries were never acknowledged to a client. However, if a peer's data \
-                 directory was restored from an older copy, the entries may be acknowledged writes"
+                "the leader is overwriting log entries that this node stored before it restarted. This is normal \
+                 after a crash, because those entries were never acknowledged to a client. However, if a peer's data \
+                 directory was restored from an older copy, acknowledged writes may be lost"
             );
             self.seals.recovered = first.previous();
         }

@@ -286,7 +286,7 @@ impl Asking {
                     Some((from, to)) if from <= first => write!(said, "has lost entries {from} to {to}"),
                     _ if held.last < first => write!(said, "has entries only up to {}", held.last),
                     _ if held.stateless => write!(said, "has lost its state"),
-                    _ if needs_state => write!(said, "has its state but has not delivered a snapshot yet"),
+                    _ if needs_state => write!(said, "has an intact state but has not sent a snapshot yet"),
                     _ => write!(said, "has a different entry at index {first}"),
                 },
                 _ => write!(said, "is not responding"),

@@ -114,7 +114,8 @@ impl Sending {
                     tracing::warn!(
                         member = %from,
                         ?pause,
-                        "sending a snapshot to a peer failed again; see both nodes' logs for the cause"
+                        "sending a snapshot to a peer failed again; see the logs of this node and the peer for the \
+                         cause"
                     );
                     *until = now + pause;
                 }

@@ -77,7 +77,7 @@ fn the_report_counts_what_was_fetched_and_how_long_it_took() {
     rig.pass(ms(300));
     let mend = Mend { entries: 3, bytes: 300, replaced: 0, snapshot: None, took: ms(200) };
     assert_eq!(rig.ledger(3).mended, [mend]);
-    let text = "fetched 3 entries (300 bytes), replaced 0 with committed entries, needed no snapshot, took 200ms";
+    let text = "entries fetched: 3 (300 bytes), uncommitted entries replaced: 0, needed no snapshot, took 200ms";
     assert_eq!(mend.to_string(), text);
     assert_eq!(rig.marks(3).len(), 10);
 }

@@ -76,7 +76,11 @@ impl Report {
             "elections   all groups had a leader after {seconds:.2} s; leaders per member: {}",
             led.join(", ")
         )?;
-        writeln!(text, "  meanwhile the first writes completed after {}", times(&self.first_writes))?;
+        writeln!(
+            text,
+            "  during the elections, the first write to each group completed after {}",
+            times(&self.first_writes)
+        )?;
         writeln!(text, "idle        {}", quiet(&idle.quiet))?;
         let memory = idle.memory_bytes_per_replica.map(|bytes| bytes / 1024.0);
         writeln!(text, "memory      {} KiB per replica", figure(memory, 2))?;
@@ -98,7 +102,10 @@ impl Report {
             writeln!(text, "restart     all groups had a leader again after {seconds:.2} s")?;
         }
         if let Some(Splits { splits, seconds }) = self.splits {
-            writeln!(text, "splits      {splits} new groups had executed a command after {seconds:.2} s")?;
+            writeln!(
+                text,
+                "splits      new groups: {splits}; all had applied their first command after {seconds:.2} s"
+            )?;
         }
         if let Some(Transfers { transfers, failed, seconds, per_second }) = &self.transfers {
             writeln!(text, "transfers   {per_second:.0}/s: {transfers} in {seconds:.2} s; {failed} failed")?;
@@ -116,9 +123,13 @@ impl Outage {
         };
         writeln!(text, "{what:<12}a member that led {led} groups")?;
         writeln!(text, "  before    a write to each of those groups took {}", times(undisturbed))?;
-        writeln!(text, "  writable  {}", times(writable))?;
-        writeln!(text, "  away      {}", quiet(away))?;
-        writeln!(text, "  back      {} for all groups; the member leads {leads_again}", times(back))
+        writeln!(text, "  writable  those groups accepted writes again after {}", times(writable))?;
+        writeln!(text, "  away      while the member was unavailable: {}", quiet(away))?;
+        writeln!(
+            text,
+            "  back      the member caught up in all groups after {}; groups it leads: {leads_again}",
+            times(back)
+        )
     }
 }
 
@@ -128,7 +139,7 @@ fn figure(value: Option<f64>, digits: usize) -> String {
 
 fn quiet(quiet: &Quiet) -> String {
     format!(
-        "{} % of a core, {:.1} messages/s and {:.0} bytes/s between two members, for {:.0} s",
+        "{} % of a core, {:.1} messages/s and {:.0} bytes/s between two members, measured over {:.0} s",
         figure(quiet.cpu_percent, 2),
         quiet.messages_per_second,
         quiet.bytes_per_second,

@@ -120,7 +120,9 @@ pub async fn audit(client: Client, until: Instant) -> Result<u64, String> {
 fn check_total(balances: &[i64]) -> Result<(), String> {
     let (count, total, expected) = (balances.len() as u64, balances.iter().sum::<i64>(), ACCOUNTS as i64 * DEPOSIT);
     if (count, total) != (ACCOUNTS, expected) {
-        return Err(format!("the bank holds {total} in {count} accounts, instead of {expected} in {ACCOUNTS}"));
+        return Err(format!(
+            "the total balance is {total} across {count} accounts; expected {expected} across {ACCOUNTS} accounts"
+        ));
     }
     Ok(())
 }
@@ -147,7 +149,10 @@ fn check_balances(balances: &[i64], transfers: &[Transfer]) -> Result<(), String
         expected[*to as usize] += amount;
     }
     match (0..expected.len()).find(|account| balances[*account] != expected[*account]) {
-        Some(at) => Err(format!("account {at} has {}, but its receipts add up to {}", balances[at], expected[at])),
+        Some(account) => Err(format!(
+            "account {account} has a balance of {}, but its recorded transfers imply {}",
+            balances[account], expected[account]
+        )),
         None => Ok(()),
     }
 }
@@ -159,9 +164,9 @@ mod tests {
     #[test]
     fn a_transfer_that_is_only_partly_there_is_noticed() {
         let (mut balances, made) = (vec![DEPOSIT; ACCOUNTS as usize], [Transfer { from: 1, to: 2, amount: 5 }]);
-        assert!(check_balances(&balances, &made).unwrap_err().contains("account 1 has 1000"));
+        assert!(check_balances(&balances, &made).unwrap_err().contains("account 1 has a balance of 1000"));
         balances[1] -= 5;
-        assert!(check_balances(&balances, &made).unwrap_err().contains("the bank holds 99995"));
+        assert!(check_balances(&balances, &made).unwrap_err().contains("the total balance is 99995"));
         balances[2] += 5;
         assert_eq!(check_balances(&balances, &made), Ok(()));
         assert!(check_balances(&balances, &[]).is_err() && check_balances(&balances[1..], &made).is_err());

@@ -42,8 +42,12 @@ pub fn compare(writes: impl Iterator<Item = Written>, mut found: BTreeMap<Bytes,
     for Written { key, value, outcome } in writes {
         match (outcome, found.remove(&key)) {
             (_, Some(other)) if other != value => problems.push(format!("{key:?} has the wrong value {other:?}")),
-            (Outcome::Acknowledged, None) => problems.push(format!("{key:?} was acknowledged, but is missing")),
-            (Outcome::Refused, Some(_)) => problems.push(format!("{key:?} was rejected, but exists")),
+            (Outcome::Acknowledged, None) => {
+                problems.push(format!("the write of {key:?} was acknowledged, but the key is missing"))
+            }
+            (Outcome::Refused, Some(_)) => {
+                problems.push(format!("the write of {key:?} was rejected, but the key exists"))
+            }
             (Outcome::Acknowledged, Some(_)) => tally.acknowledged += 1,
             (Outcome::Refused, None) => tally.refused += 1,
             (Outcome::Unknown, _) => tally.unknown += 1,
@@ -52,7 +56,7 @@ pub fn compare(writes: impl Iterator<Item = Written>, mut found: BTreeMap<Bytes,
     problems.extend(found.keys().map(|key| format!("{key:?} was never written, but exists")));
     match problems.len() {
         0 => Ok(tally),
-        count => Err(format!("{count} keys are wrong: {}", problems[..count.min(5)].join("; "))),
+        count => Err(format!("keys that failed verification ({count}): {}", problems[..count.min(5)].join("; "))),
     }
 }
 

@@ -41,7 +41,7 @@ pub async fn write(client: Client, writer: u64, mut random: Random, until: Insta
             if let Ok(Ok(found)) = timeout(TIMEOUT, raw.get(&key)).await
                 && found.as_ref() != Some(&value)
             {
-                return Err(format!("{key:?} was acknowledged, but a later read returned {found:?}"));
+                return Err(format!("the write of {key:?} was acknowledged, but a later read returned {found:?}"));
             }
         }
         sleep(PAUSE).await;

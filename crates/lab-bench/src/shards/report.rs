@@ -95,7 +95,7 @@ impl Report {
     /// The report for people.
     pub fn text(&self) -> String {
         let Environment { kontiki_version, build, cpus, load_average, .. } = &self.environment;
-        let load = load_average.map(|load| format!(", load {load:.2} before the run")).unwrap_or_default();
+        let load = load_average.map(|load| format!(", load average {load:.2} before the run")).unwrap_or_default();
         let mut text = format!("Kontiki {kontiki_version} ({build} build), {cpus} CPUs{load}\n");
         if !self.empty_resident_bytes.is_empty() {
             let _ = writeln!(text, "\nResident memory of the empty stores: {}", mebibytes(&self.empty_resident_bytes));

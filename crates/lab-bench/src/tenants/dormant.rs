@@ -59,7 +59,7 @@ pub async fn measure(count: usize, time: Duration, report: &mut Report) -> Resul
     members.spawn()?;
     let has_its_share = async || match led_by_last(&url).await?.len() {
         led if 10 * (led + 3) >= 3 * count => Ok(()),
-        led => Err(format!("the restarted member leads only {led} tenants")),
+        led => Err(format!("the restarted member has not regained its share of leaders (tenants led: {led})")),
     };
     until(PATIENCE, has_its_share).await?;
     report.add("  it returns, and leads three tenths of all after", began.elapsed().as_secs_f64(), "s");
@@ -83,7 +83,7 @@ async fn led_by_last(url: &str) -> Result<Vec<String>, String> {
         serde_json::from_str(&ask(url, Method::GET, "/tenants").await?).map_err(|error| error.to_string())?;
     let led = list["tenants"].as_array().into_iter().flatten().filter(|tenant| tenant["leader"] == "m3");
     let led: Vec<String> = led.filter_map(|tenant| tenant["name"].as_str().map(str::to_owned)).collect();
-    if led.is_empty() { Err("the third member leads no tenant".to_owned()) } else { Ok(led) }
+    if led.is_empty() { Err("member m3 is not the leader of any tenant".to_owned()) } else { Ok(led) }
 }
 
 async fn write_to_all(connection: &Channel, names: &[String]) -> Result<(), String> {

@@ -104,7 +104,11 @@ impl Members {
                     text.lines().find_map(|line| line.strip_prefix(metric)?.strip_prefix(' ')?.parse::<usize>().ok());
                 sum += value.ok_or_else(|| format!("{url} does not report {metric}"))?;
             }
-            if sum == wanted { Ok(()) } else { Err(format!("{metric} is {sum}, not {wanted}")) }
+            if sum == wanted {
+                Ok(())
+            } else {
+                Err(format!("the sum of {metric} across members is {sum}; expected {wanted}"))
+            }
         };
         until(PATIENCE, check).await
     }

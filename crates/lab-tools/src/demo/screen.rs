@@ -207,8 +207,8 @@ impl FirstSteps<'_> {
         } else if self.reads_commands {
             let _ = writeln!(
                 text,
-                "\nTry a failure: type `kill leader`, and the cluster elects a new leader. While\n{} of the {members} \
-                 members are down, the cluster cannot accept writes.",
+                "\nTry a failure: type `kill leader`, and the cluster elects a new leader. If\n{} of the {members} \
+                 members are down, the cluster loses quorum and cannot accept writes.",
                 members.div_ceil(2)
             );
         }

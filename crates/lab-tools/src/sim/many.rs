@@ -138,8 +138,8 @@ fn figures(summary: &Summary, took: Duration) -> String {
     let hours = summary.time.as_secs_f64() / 3_600.0;
     let speed = summary.time.as_secs_f64() / took.as_secs_f64().max(0.001);
     format!(
-        "{} seeds, {hours:.2} virtual hours ({speed:.0} times real time), {} calls, {faults} faults, {} searches \
-         abandoned, {} failures",
+        "{} seeds, {hours:.2} virtual hours ({speed:.0} times real time), {} calls, {faults} faults, {} \
+         linearizability checks abandoned, {} failures",
         summary.runs,
         summary.calls,
         summary.searches_given_up,
@@ -192,7 +192,7 @@ fn conclude(args: &SimArgs, order: &Order, summary: &Summary, took: Duration) ->
     let lacking: Vec<&str> = required.into_iter().filter(|name| !summary.marks.contains_key(*name)).collect();
     if args.require_marks && !lacking.is_empty() {
         held = false;
-        text += &format!("FAILED: required marks were not reached: {}\n", lacking.join(", "));
+        text += &format!("FAILED: required coverage marks were not reached: {}\n", lacking.join(", "));
     }
     text += &format!("{}: {}\n", if held { "ok" } else { "FAILED" }, figures(summary, took));
     print(text.as_bytes())?;

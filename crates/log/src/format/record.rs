@@ -130,7 +130,7 @@ pub(crate) fn directory(header: &BatchHeader, head: &[u8]) -> Result<Vec<Record>
     }
     if reader.at != reader.bytes.len() {
         return Err(format!(
-            "the batch's record directory ends at byte {}, but its records end at byte {}",
+            "the batch's record directory ends at offset {}, but its records end at offset {}",
             reader.bytes.len(),
             reader.at
         ));

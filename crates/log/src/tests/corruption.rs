@@ -93,7 +93,7 @@ fn somebody_elses_log_is_refused_by_name() {
         let error = Log::open(disk.clone(), &dir(), other, small()).unwrap_err();
         assert!(matches!(error, LogError::Foreign { .. }));
         let text = error.to_string();
-        assert!(text.contains("belongs to node a1 of cluster c1, but this is "), "{text}");
+        assert!(text.contains("belongs to node a1 of cluster c1, but this process is "), "{text}");
         assert!(text.contains(&other.to_string()), "{text}");
     }
     for (format, newer) in [(3, true), (1, false)] {

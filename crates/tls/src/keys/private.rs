@@ -159,10 +159,10 @@ fn on_curve(curve: &[u8], key: &Curve<'_>, elsewhere: Option<PublicKey<'_>>) -> 
     };
     // Some programs omit leading zeros.
     let digits = der::without_zeros(key.private);
-    let zeros = length.checked_sub(digits.len()).ok_or("the private key is too long for its curve")?;
+    let zeros = length.checked_sub(digits.len()).ok_or("the private key is too long for its elliptic curve")?;
     let private = [&vec![0; zeros][..], digits].concat();
     if length == p521::BYTES {
-        let key = p521::Key::new(&private).ok_or("the private key is not valid for its curve")?;
+        let key = p521::Key::new(&private).ok_or("the private key is not valid for its elliptic curve")?;
         return Ok(PrivateKey(Arc::new(key)));
     }
     let public = key.public.or(elsewhere.map(|public| public.bits)).ok_or(

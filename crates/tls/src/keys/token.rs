@@ -82,7 +82,12 @@ impl TokenKey {
                 return Err("pub-key does not match priv-key".to_owned());
             }
             (Some(public), _) | (None, Some(public)) => public,
-            (None, None) => return Err("a key is missing: set priv-key, or pub-key to only verify tokens".to_owned()),
+            (None, None) => {
+                return Err(
+                    "a key is missing: set priv-key to sign and verify tokens, or pub-key to verify tokens only"
+                        .to_owned(),
+                );
+            }
         };
         let algorithms = algorithms();
         let verifiers = algorithms.mapping.iter().find(|(known, _)| known == scheme).map(|(_, verifiers)| verifiers[0]);
@@ -125,7 +130,8 @@ impl TokenKey {
 impl Pair {
     fn sign(&self, message: &[u8]) -> Result<Option<Vec<u8>>, String> {
         let Some(private) = &self.private else { return Ok(None) };
-        let signer = private.0.choose_scheme(&[self.scheme]).ok_or("the key cannot sign with this method")?;
+        let signer =
+            private.0.choose_scheme(&[self.scheme]).ok_or("priv-key cannot be used with the configured sign-method")?;
         let signature = signer.sign(message).map_err(|error| error.to_string())?;
         match self.width {
             None => Ok(Some(signature)),

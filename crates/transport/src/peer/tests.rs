@@ -174,7 +174,7 @@ async fn of_one_process_the_connection_dialed_last_counts() {
     let rig = rig();
     let (first, task) = rig.accept(Class::Consensus, 7, 5).unwrap();
     let refusal = rig.accept(Class::Consensus, 7, 4).unwrap_err();
-    assert_eq!(refusal, "outdated connection: the same process has opened a newer one");
+    assert_eq!(refusal, "outdated connection: the same peer process has already opened a newer connection");
     rig.accept(Class::Snapshot, 7, 4).unwrap();
     let frames =
         || vec![Received::Frame { from: PEER, frame: call(1) }, Received::Frame { from: PEER, frame: call(2) }];

@@ -49,7 +49,7 @@ impl fmt::Display for Concern {
         let path = path.display();
         let what = match more {
             0 => path.to_string(),
-            more => format!("{path} and {more} more under it"),
+            more => format!("{path} and {more} more of the paths under it"),
         };
         match matter {
             Matter::GroupWrites { group } => write!(
@@ -60,8 +60,8 @@ impl fmt::Display for Concern {
             ),
             Matter::WasWritable => write!(
                 f,
-                "all users on this machine could write to {what} (mode {mode:04o}); the permission has been removed. \
-                 If you do not trust all of these users, verify that the data has not been modified"
+                "all users on this machine had write access to {what} (mode {mode:04o}); this process has removed \
+                 that access. If you do not trust every local user, verify that the data has not been modified"
             ),
             Matter::SharedByAll => write!(
                 f,
@@ -70,7 +70,7 @@ impl fmt::Display for Concern {
             ),
             Matter::StaysWritable => write!(
                 f,
-                "any user with access to {what} can write there (mode {mode:04o}), and this process could not change \
+                "any user who can reach {what} has write access (mode {mode:04o}), and this process could not change \
                  the mode: restrict access to this file system, or ask the owner to remove the permission: chmod o-w \
                  {path}"
             ),

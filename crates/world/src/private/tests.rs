@@ -55,7 +55,8 @@ fn a_group_that_may_write_keeps_that_right_and_is_reported_once() {
         assert_eq!(matters(&reviewed), [Matter::GroupWrites { group }]);
         let concern = &reviewed.concerns[0];
         assert_eq!((&concern.path, concern.more), (&dir, 2));
-        assert!(concern.to_string().contains("and 2 more under it") && concern.to_string().contains("chmod -R g-w"));
+        let text = concern.to_string();
+        assert!(text.contains("and 2 more of the paths under it") && text.contains("chmod -R g-w"), "{text}");
         assert_eq!((mode(&dir), mode(&file)), (0o2770, 0o660), "users outside the group lose what they could read");
     }
 }

@@ -58,7 +58,10 @@ pub fn explain(response: &Response, credentials: &Credentials, flags: &str) -> S
     let region = response.header("x-amz-bucket-region").map(str::to_owned).or_else(|| element(response, "Region"));
     let advice = match (code.as_str(), response.status.as_u16(), skew.filter(|skew| *skew > SKEW_SECONDS)) {
         (_, 400 | 403, Some(skew)) => {
-            format!("The clocks of this machine and the S3 service differ by {skew} s: correct the clock that is wrong")
+            format!(
+                "The clocks of this machine and the S3 service differ by {skew} s: check time synchronization (NTP) \
+                 on both"
+            )
         }
         ("RequestTimeTooSkewed", ..) => "Correct this machine's clock".to_owned(),
         ("InvalidAccessKeyId", ..) => "Check the access key (AWS_ACCESS_KEY_ID, or the credentials file)".to_owned(),
