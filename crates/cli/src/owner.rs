@@ -88,8 +88,8 @@ impl NewDirectory {
         match self.give(owner, "member").and(log.map_or(Ok(()), |log| log.give(owner, ""))) {
             Ok(()) => eprintln!("The files in {dir} are owned by user {user}, the owner of the existing directory."),
             Err(error) => eprintln!(
-                "WARNING: cannot change the owner of {dir} to user {user}: {error}. If the member runs as that \
-                 user, fix the ownership with chown -R"
+                "WARNING: cannot change the owner of {dir} to user {user}: {error}. If the member runs as that user, \
+                 fix the ownership with `chown -R`"
             ),
         }
     }

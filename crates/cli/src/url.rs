@@ -97,7 +97,7 @@ fn network(scheme: Scheme, rest: &str) -> Result<Url, String> {
         return Err("expected http://host:port, with nothing after the port".into());
     }
     let (host, port) = authority.rsplit_once(':').ok_or("the port is missing: expected http://host:port")?;
-    let port = port.parse().map_err(|_| format!("{port:?} is not a port (0 to 65535)"))?;
+    let port = port.parse().map_err(|_| format!("{port:?} is not a valid port number (0 to 65535)"))?;
     let bare = host.strip_prefix('[').and_then(|inner| inner.strip_suffix(']'));
     let host = match bare {
         Some(address) if address.parse::<std::net::Ipv6Addr>().is_ok() => address,
@@ -245,7 +245,7 @@ mod tests {
             ("ftp://a:1", "scheme"),
             ("http://a", "port is missing"),
             ("https://a", "port is missing"),
-            ("http://a:99999", "not a port"),
+            ("http://a:99999", "not a valid port number"),
             ("http://:1", "host is missing"),
             ("http://a:1/x", "nothing after"),
             ("http://::1:1", "brackets"),

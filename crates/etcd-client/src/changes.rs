@@ -91,9 +91,9 @@ impl<'a> Changes<'a> {
         }
     }
 
-    async fn broken(&mut self, why: &str) {
+    async fn broken(&mut self, reason: &str) {
         let endpoint = self.stream.take().map(|open| open.endpoint).unwrap_or_default();
-        eprintln!("the watch on {endpoint} was interrupted ({why}); retrying");
+        eprintln!("the watch on {endpoint} was interrupted ({reason}); retrying");
         self.position += 1;
         sleep(RETRY_PAUSE).await;
     }

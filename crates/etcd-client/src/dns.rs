@@ -51,7 +51,7 @@ async fn ask(resolver: &Resolver, service: &str, domain: &str) -> Result<Vec<Ser
         is_host
     });
     if records.is_empty() {
-        return Err(problem(&"the domain does not offer this service"));
+        return Err(problem(&"the SRV records list no usable host for this service"));
     }
     Ok(arrange(records, |below| getrandom::u32().unwrap_or_default() % below))
 }

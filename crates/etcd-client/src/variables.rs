@@ -78,8 +78,8 @@ pub fn warnings(environment: impl Iterator<Item = (String, String)>, flags: &Com
                 return None;
             }
             let meant = MEANT.iter().find(|(wrong, _)| *wrong == name);
-            let meant = meant.map(|(_, right)| format!("; did you mean {right}?")).unwrap_or_default();
-            Some(format!("the environment variable {name} is not recognized and has no effect{meant}"))
+            let suggestion = meant.map(|(_, right)| format!("; did you mean {right}?")).unwrap_or_default();
+            Some(format!("the environment variable {name} is not recognized and has no effect{suggestion}"))
         })
         .collect();
     warnings.sort();

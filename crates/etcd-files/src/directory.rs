@@ -84,7 +84,8 @@ impl Directory {
         }
         if meta.index < log.base {
             let what = format!(
-                "the database ends at entry {}, but the write-ahead log begins after entry {}",
+                "log entries are missing: the database has applied entries up to {}, but the write-ahead log begins \
+                 after entry {}",
                 meta.index, log.base
             );
             return Err(Error::damaged(member, what));

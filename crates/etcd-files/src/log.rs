@@ -221,7 +221,9 @@ fn files(dir: &Path) -> Result<Vec<PathBuf>, Error> {
         ));
     }
     match files.windows(2).find(|pair| pair[1].0 - pair[0].0 != 1) {
-        Some(pair) => Err(Error::damaged(dir, format!("the file after {} is missing", pair[0].1.display()))),
+        Some(pair) => {
+            Err(Error::damaged(dir, format!("the write-ahead log file after {} is missing", pair[0].1.display())))
+        }
         None => Ok(files.into_iter().map(|(_, path)| path).collect()),
     }
 }

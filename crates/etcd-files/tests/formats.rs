@@ -216,7 +216,7 @@ fn the_log_continues_the_database_that_came_from_the_leader() {
     write_database(&snap.join("db"), &Rows::new(), 2);
     begun().entries(1, 1..=3).snapshot(8, 2).entries(2, 9..=11).save(dir.path());
     let refusal = || Directory::open(dir.path(), dir.path()).unwrap_err().to_string();
-    assert!(refusal().contains("the database ends at entry 2, but the write-ahead log begins after entry 8"));
+    assert!(refusal().contains("has applied entries up to 2, but the write-ahead log begins after entry 8"));
     write_database(&snap.join("0000000000000008.snap.db"), &Rows::new(), 9);
     assert!(refusal().contains("lists the members is missing"));
     let store = message(&[], b"{}");

@@ -204,9 +204,9 @@ fn split_brain(member: &str, text: &str) -> Finding {
 /// What to do about a problem that is not the member's.
 fn way_out(trouble: &Trouble) -> String {
     match trouble.cause {
-        Cause::Refused(refusal) => {
-            refusal.and_then(|refusal| advice(refusal, Names::Ctl)).unwrap_or_else(|| "log in with --user".to_string())
-        }
+        Cause::Refused(refusal) => refusal
+            .and_then(|refusal| advice(refusal, Names::Ctl))
+            .unwrap_or_else(|| "authenticate with --user".to_string()),
         Cause::LoginTimeout => {
             "authentication requires a quorum: make sure that a majority of the members is running, then try again"
                 .to_string()
@@ -376,9 +376,9 @@ fn unreachable(
                         member.peer_urls.join(",")
                     ),
                     "start the member with --initial-cluster-state=existing, or remove it with `kontiki ctl member \
-                     remove`. If an earlier start was rejected, first move aside the files that it left in the data \
-                     directory. If this member has in fact run before, the other members have lost their data: \
-                     start it and do not delete anything",
+                     remove`. If an earlier start was rejected, first move the leftover files out of the data \
+                     directory. If this member has in fact run before, the other members have lost their data: in \
+                     that case, start this member and do not delete anything",
                 )
                 .about(member.id),
             );
@@ -445,8 +445,8 @@ fn outside_leaders(members: &[Member], answered: &BTreeMap<u64, &StatusResponse>
             "two-histories",
             format!(
                 "split brain: members {inside:x} and {id:x} each lead a separate cluster with the same cluster ID, \
-                 which happens when both are started with --force-new-cluster. Stop the clients, keep one cluster, \
-                 and add the other member to it with an empty data directory"
+                 which happens when both are started with --force-new-cluster. Stop the clients, choose which cluster \
+                 to keep, and add the other cluster's member to it with an empty data directory"
             ),
             KEEP_BOTH,
         ));
@@ -503,8 +503,8 @@ fn links(rows: &[Row], answered: &BTreeMap<u64, &StatusResponse>, facts: &Facts,
     let name = |id: u64| rows.iter().find(|row| row.id == id).filter(|row| works(&row.id)).map(|row| &row.name);
     let pairs: BTreeSet<_> =
         facts.broken_links.iter().filter_map(|(from, to)| name(*from.min(to)).zip(name(*from.max(to)))).collect();
-    for (one, other) in pairs {
-        let what = format!("{one} and {other} are both running but are not connected to each other");
+    for (member, peer) in pairs {
+        let what = format!("{member} and {peer} are both running but are not connected to each other");
         findings.push(Finding::problem(
             "peer-link-down",
             what,

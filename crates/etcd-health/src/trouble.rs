@@ -58,8 +58,8 @@ impl Trouble {
 
     /// The member is waiting for the other members.
     pub fn alone() -> Trouble {
-        let text = "the member is running but has not reached a quorum since it started, and does not serve clients \
-                    until it does";
+        let text = "the member is running but has not reached a quorum of its peers since it started, so it is not \
+                    serving clients yet";
         Trouble { text: text.into(), cause: Cause::Alone }
     }
 
@@ -153,17 +153,17 @@ impl From<Trouble> for io::Error {
 pub fn advice(refusal: Refusal, names: Names) -> Option<String> {
     let user = names.flag("user");
     match refusal {
-        Refusal::UserEmpty => {
-            Some(format!("Authentication is enabled in this cluster: log in with {user}, as NAME:PASSWORD."))
-        }
+        Refusal::UserEmpty => Some(format!(
+            "Authentication is enabled in this cluster: specify credentials with {user} in the form NAME:PASSWORD."
+        )),
         Refusal::WrongPassword => Some(format!("Check {user} and {}.", names.flag("password"))),
         Refusal::InvalidToken => {
             let token = names.known("auth-jwt-token").map(|token| format!(", or pass a new token with {token}"));
             Some(format!("The token is invalid or has expired: log in with {user}{}.", token.unwrap_or_default()))
         }
         Refusal::PermissionDenied => Some(format!(
-            "Log in with {user} as a user whose roles permit this request. `user get NAME --detail` lists a user's \
-             permissions."
+            "Log in with {user} as a user whose roles permit this request. To list a user's permissions, run `kontiki \
+             ctl user get NAME --detail`."
         )),
         Refusal::UnhealthyCluster => Some(
             "The membership was not changed, because the running members might not form a quorum afterwards. Run \

@@ -18,7 +18,7 @@ pub fn run(args: &CheckArgs) -> ExitCode {
     let (mut log, mut state) = (None, None);
     let report = check(&args.dir, args.wal_dir.as_deref(), &mut |step| match step {
         CheckStep::Log { segment } => {
-            log.get_or_insert_with(|| Progress::of_steps("checking the log, segment")).reach(segment);
+            log.get_or_insert_with(|| Progress::of_steps("checking log segment")).reach(segment);
         }
         CheckStep::State { done, total } => {
             log = None;
@@ -71,7 +71,7 @@ fn simple(args: &CheckArgs, report: &CheckReport) -> String {
         line(
             &mut text,
             format_args!(
-                "log: {}; compacted to {}, last {}, term {}",
+                "log: {}; compacted to index {}, last {}, term {}",
                 log_size(log.segments, log.batches, log.entries),
                 log.compacted,
                 log.last,
@@ -81,12 +81,15 @@ fn simple(args: &CheckArgs, report: &CheckReport) -> String {
     }
     if let Some(state) = &report.state {
         let (index, term) = state.applied;
+        let compaction = match state.compacted {
+            ..0 => "never compacted".to_owned(),
+            revision => format!("compacted to revision {revision}"),
+        };
         line(
             &mut text,
             format_args!(
-                "state: index {index} of term {term}, revision {}, compacted {}, {}, {}, {}, hash {:08x}",
+                "state: applied index {index}, term {term}, revision {}, {compaction}, {}, {}, {}, hash {:08x}",
                 state.revision,
-                state.compacted,
                 quantity(state.keys, "key", "keys"),
                 quantity(state.leases, "lease", "leases"),
                 quantity(state.blocks, "block", "blocks"),
@@ -103,8 +106,9 @@ fn simple(args: &CheckArgs, report: &CheckReport) -> String {
             &mut text,
             format_args!(
                 "if you restart this member with --force-new-cluster, any writes that the other members committed \
-                 after log entry {} are lost. This member has at least revision {revision}. If several members \
-                 survive, choose the one with the highest term, and then the highest last log index",
+                 after log entry {} will be lost. This member's data is at revision {revision} or later. If several \
+                 members survive, choose the one with the highest term; if the terms are equal, choose the one with \
+                 the highest last log index",
                 log.last
             ),
         );

@@ -76,7 +76,8 @@ fn export(ExportArgs { file: path, data_dir, snapshot, settings }: ExportArgs) -
         refuse_ranges_backup(plain)?;
         if Database::is_one(plain) {
             return Err(Failure::error(
-                "the source is already in etcd's format: use `snapshot save` to write a file that etcdutl can restore",
+                "the source is already in etcd's format: use `kontiki snapshot save` to write a file that etcdutl can \
+                 restore",
             ));
         }
         Ok(open(plain, dir)?)
@@ -93,8 +94,8 @@ fn export(ExportArgs { file: path, data_dir, snapshot, settings }: ExportArgs) -
         SnapshotOrigin::Confirmed => "",
         SnapshotOrigin::Alone => "WARNING: the member had no leader, so other members may have more recent writes\n",
         SnapshotOrigin::Checkpoint => {
-            "WARNING: this is the last checkpoint of a stopped member, so later writes in its log are missing. To \
-             include them, start the member and export with --endpoints\n"
+            "WARNING: the export contains the last checkpoint of a stopped member, so later writes in the member's \
+             log are missing. To include them, start the member and export with --endpoints\n"
         }
     };
     print(text.as_bytes()).map_err(Failure::io)

@@ -54,7 +54,8 @@ impl MemberFlags {
         let RestoreOptions { data_dir, wal_dir, .. } = self.options()?;
         let (path, command) = (data_dir.join(COMMAND_FILE), command_hash());
         if self.repeatable && fs::read_to_string(&path).is_ok_and(|found| found == command) {
-            let text = format!("{} was already restored by this command. Nothing was changed.\n", data_dir.display());
+            let text =
+                format!("{} was already restored by an identical command. Nothing was changed.\n", data_dir.display());
             return print(text.as_bytes()).map_err(Failure::io);
         }
         // The restore checks this, too, but only after a download that can take long.
@@ -156,8 +157,8 @@ pub fn report(restored: &Restored, options: &RestoreOptions) -> String {
     }
     if restored.same_cluster {
         text += "WARNING: the new cluster has the same ID as the cluster in the snapshot, because the members, URLs \
-                 and token are the same.\nEither never start a member of the old cluster with its old data, or \
-                 restore again with a different --initial-cluster-token.\n";
+                 and token are the same.\nMake sure that no member of the old cluster is ever started with its old \
+                 data, or restore again with a different --initial-cluster-token.\n";
     }
     text
 }

@@ -96,7 +96,7 @@ pub fn judge(seen: &Observation) -> ClusterHealth {
         health(State::Unknown, "Cannot determine whether the cluster is accepting writes.", (action, None), None)
     };
     if seen.age > AGE_MAX {
-        return unknown(format!("Check again: this status is {} s old.", seen.age.as_secs()));
+        return unknown(format!("This status is {} s old: refresh it.", seen.age.as_secs()));
     }
     if seen.among(&all, &[Works, CutOff, DiskHangs, DiskFull]).is_empty() {
         return unknown(format!(
@@ -139,7 +139,7 @@ pub fn judge(seen: &Observation) -> ClusterHealth {
         seen.groups.iter().map(spare_in).min().flatten().filter(|_| seen.among(&all, &[Hidden, Unchecked]).is_empty());
     let consequence = match spare {
         None => "Writes work.".to_owned(),
-        Some(0) => "Writes work, but one more failure can stop them.".to_owned(),
+        Some(0) => "Writes work, but one more failure could make the cluster unavailable.".to_owned(),
         Some(1) => format!("Writes work, and the cluster can tolerate one more {noun} failure."),
         Some(spare) => format!("Writes work, and the cluster can tolerate {spare} more {noun} failures."),
     };

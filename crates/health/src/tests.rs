@@ -23,10 +23,15 @@ fn the_consequence_comes_first_and_then_one_action() {
             State::Healthy,
             "Accepting writes. The cluster can tolerate one member failure.",
         ),
-        (&[Works, Works, Silent], true, State::Degraded, "Writes work, but one more failure can stop them. Start m3."),
-        (&[Works, Works, CutOff], true, State::Degraded, "stop them. Check the network between m3 and the rest of"),
-        (&[Works, Works, DiskHangs], true, State::Degraded, "stop them. Check the disk of m3."),
-        (&[Works, Works, Abandoned], true, State::Degraded, "stop them. Add a replacement for m3"),
+        (
+            &[Works, Works, Silent],
+            true,
+            State::Degraded,
+            "Writes work, but one more failure could make the cluster unavailable. Start m3.",
+        ),
+        (&[Works, Works, CutOff], true, State::Degraded, "unavailable. Check the network between m3 and the rest of"),
+        (&[Works, Works, DiskHangs], true, State::Degraded, "unavailable. Check the disk of m3."),
+        (&[Works, Works, Abandoned], true, State::Degraded, "unavailable. Add a replacement for m3"),
         (&[Works, Hidden, Hidden], true, State::Degraded, "Writes work. Find out why clients cannot reach m2 and m3"),
         (&[Works, Works, Unchecked], true, State::Unknown, "Find out why m3 could not be queried."),
         (&[CutOff, Silent, Silent], false, State::Down, "Writes have stopped. Start m2 or m3."),
@@ -118,7 +123,7 @@ fn a_broken_link_counts_if_a_failure_would_leave_nobody_to_lead() {
     };
     assert_eq!(
         with(3, &[(2, 0)]).to_string(),
-        "Writes work, but one more failure can stop them. Check the network between m1 and m3."
+        "Writes work, but one more failure could make the cluster unavailable. Check the network between m1 and m3."
     );
     assert_eq!((with(5, &[(0, 1)]).state, with(5, &[(0, 1)]).spare), (State::Degraded, Some(2)));
     assert_eq!(with(5, &[(0, 1), (0, 2)]).spare, Some(1));

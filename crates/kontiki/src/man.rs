@@ -22,7 +22,7 @@ pub struct ManArgs {
 pub fn run(args: &ManArgs, program: Command) -> ExitCode {
     match write(args, program) {
         Ok(count) => {
-            eprintln!("wrote {count} pages to {}", args.directory.display());
+            eprintln!("wrote {count} man pages to {}", args.directory.display());
             ExitCode::SUCCESS
         }
         Err(problem) => {

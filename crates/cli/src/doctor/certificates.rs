@@ -74,7 +74,7 @@ pub async fn presented<W: AsyncRead + AsyncWrite + Unpin>(
     let connector = Connector::for_http1(own).or_else(|_| Connector::for_http1(anonymous));
     let connector = connector.map_err(|error| error.to_string())?;
     let handshake = async { connector.connect(host, wire.await?, limit).await.map_err(|error| error.to_string()) };
-    let stream = timeout(limit, handshake).await.map_err(|_| format!("no connection within {limit:?}"))??;
+    let stream = timeout(limit, handshake).await.map_err(|_| format!("timed out connecting after {limit:?}"))??;
     Ok(Validity::presented(&stream))
 }
 
@@ -117,17 +117,18 @@ fn relevant(all: &[Validity], is_bundle: bool, now: f64) -> impl Iterator<Item =
 
 fn judge(certificate: &Validity, place: &str, now: f64, renew: &str) -> Option<Finding> {
     let (left, early) = (certificate.not_after as f64 - now, certificate.not_before as f64 - now);
-    let it = format!("the certificate {} {place}", certificate.name);
+    let subject = format!("the certificate {} {place}", certificate.name);
     if left < 0.0 {
-        Some(Finding::new("certificate-expired", format!("{it} expired {} ago", span(left.round())), renew))
+        Some(Finding::new("certificate-expired", format!("{subject} expired {} ago", span(left.round())), renew))
     } else if early > 0.0 {
         let advice = "check the clocks on this machine and on the machine that issued the certificate";
         Some(Finding::new(
             "certificate-not-yet-valid",
-            format!("{it} is not valid for another {}", span(early.ceil())),
+            format!("{subject} is not yet valid: its validity period begins in {}", span(early.ceil())),
             advice,
         ))
     } else {
-        (left < NOTICE).then(|| Finding::new("certificate-expiring", format!("{it} expires in {}", span(left)), renew))
+        (left < NOTICE)
+            .then(|| Finding::new("certificate-expiring", format!("{subject} expires in {}", span(left)), renew))
     }
 }

@@ -114,26 +114,26 @@ fn file_system(path: &Path, mount: &Mount, noun: &str) -> Vec<Finding> {
         "stop the {noun}, move the directory to a local SSD with ext4 or XFS, and restart the {noun} with the new \
          path. In a container, mount a volume"
     );
-    let on = format!("{} is on {}", path.display(), mount.kind);
+    let location = format!("{} is on {}", path.display(), mount.kind);
     let mut findings = Vec::new();
     if IN_MEMORY.contains(&&*mount.kind) {
         findings.push(Finding::new(
             "volatile-file-system",
-            format!("{on}, so the data will be lost on reboot"),
+            format!("{location}, so the data will be lost on reboot"),
             advice,
         ));
     } else if mount.kind == "overlay" {
         findings.push(Finding::new(
             "volatile-file-system",
-            format!("{on}, so the data will be lost when the container is removed"),
+            format!("{location}, so the data will be lost when the container is removed"),
             advice,
         ));
     } else if REMOTE.contains(&&*mount.kind) {
-        let what = format!("{on}, where fsync and file locks depend on the network and on another server");
+        let what = format!("{location}, where fsync and file locks depend on the network and on another server");
         findings.push(Finding::new("network-file-system", what, advice));
     }
     if let Some(option) = mount.options.iter().find(|option| UNSAFE.contains(&option.as_str())) {
-        let what = format!("{on} mounted with {option}, so a power failure can lose acknowledged writes");
+        let what = format!("{location} mounted with {option}, so a power failure can lose acknowledged writes");
         let remount =
             mount.kind.starts_with("ext").then(|| format!("mount -o remount,barrier {}", shell_path(&mount.point)));
         findings.push(
@@ -150,14 +150,14 @@ fn file_system(path: &Path, mount: &Mount, noun: &str) -> Vec<Finding> {
             "remount the file system read-write; a {noun} cannot run on it otherwise. First check for disk errors, \
              which can make a file system read-only"
         );
-        let finding = Finding::new("data-dir-unusable", format!("{on}, which is mounted read-only"), advice);
+        let finding = Finding::new("data-dir-unusable", format!("{location}, which is mounted read-only"), advice);
         findings.push(finding.run(["dmesg --level=err,warn | tail".into()]));
     }
     findings
 }
 
 fn room(path: &Path, space: &Space, advice: &str) -> Option<Finding> {
-    let free = format!("has {} of {} free", size(space.free_bytes), size(space.bytes));
+    let free = format!("has only {} free out of {}", size(space.free_bytes), size(space.bytes));
     let (id, what) = match space.free_inodes {
         _ if space.bytes == 0 => return None, // the file system has no size
         _ if space.free_bytes < FULL => ("disk-full", free),

@@ -53,7 +53,8 @@ pub fn text(found: &Found, colours: bool) -> String {
             paint(RED, &format!("{}, {critical} critical. Start with finding 1.", counted(all, "finding")))
         }
     };
-    let ignored = if found.ignored == 0 { String::new() } else { format!(" Hidden by --ignore: {}.", found.ignored) };
+    let ignored =
+        if found.ignored == 0 { String::new() } else { format!(" Findings hidden by --ignore: {}.", found.ignored) };
     format!("{text}\n{verdict}{ignored}\n")
 }
 

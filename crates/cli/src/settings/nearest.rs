@@ -12,8 +12,8 @@ pub fn nearest<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) ->
 }
 
 /// What to say about a setting that [resembles](resembles_backup_key) the key for backups.
-pub const NOT_THE_BACKUP_KEY: &str =
-    "unknown setting that resembles the backup encryption key setting: did you mean \"backup-age-key-file\"?";
+pub const NOT_THE_BACKUP_KEY: &str = "unknown setting that looks like a misspelling of the backup encryption key \
+                                      setting: did you mean \"backup-age-key-file\"?";
 
 /// What to say if that key is set to nothing, as by a variable of a script that has no value.
 pub const EMPTY_BACKUP_KEY: &str =

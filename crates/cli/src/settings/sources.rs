@@ -97,7 +97,9 @@ impl Settings {
         let document = yaml::read(&text).map_err(|error| wrong(format!("is not valid YAML or JSON: {error}")))?;
         let mut settings = Settings::default();
         if document.is_followed {
-            settings.warnings.push(format!("{path}: only the part before the second \"---\" is read"));
+            settings.warnings.push(format!(
+                "{path}: the file contains several YAML documents (separated by \"---\"); only the first is read"
+            ));
         }
         match document.root {
             Node::Map(entries) => entries.into_iter().try_for_each(|entry| settings.take(command, path, entry))?,
@@ -127,7 +129,7 @@ impl Settings {
                     || nearest(&name, names(command)).is_some_and(|it| it.ends_with("-file") && it != FILE) =>
                 {
                     Err(format!(
-                        "{origin} is an unknown setting that resembles a key or certificate flag{}",
+                        "{origin} is an unknown setting that looks like a misspelled key or certificate flag{}",
                         hint(command, &format!("{}-file", name.trim_end_matches("file").trim_end_matches('-')))
                     ))
                 }

@@ -105,8 +105,9 @@ impl<'t, I: Iterator<Item = Result<(Event<'t>, Span), ScanError>>> Composer<'t, 
             Event::MappingStart(_, anchor, _) => (anchor, Node::Map(self.map()?)),
             Event::Alias(id) => {
                 let node = self.anchors.get(&id).cloned();
-                let node =
-                    node.ok_or_else(|| format!("line {line}: an alias cannot refer to a value that contains it"))?;
+                let node = node.ok_or_else(|| {
+                    format!("line {line}: a YAML alias cannot be used inside the value that it refers to")
+                })?;
                 self.count(size(&node), line)?;
                 return Ok(node);
             }
@@ -149,7 +150,7 @@ impl<'t, I: Iterator<Item = Result<(Event<'t>, Span), ScanError>>> Composer<'t, 
                 ("<<", Node::List(maps)) => {
                     for map in maps.into_iter().rev() {
                         let Node::Map(others) = map else {
-                            return Err(format!("line {line}: << accepts only maps"));
+                            return Err(format!("line {line}: the YAML merge key `<<` accepts only maps"));
                         };
                         merge(&mut merged, others);
                     }

@@ -170,7 +170,7 @@ async fn an_error_contains_the_name_of_the_missing_record() {
     let missing = ask(&resolver, &service("etcd-server", "blue"), "example.org").await.unwrap_err();
     assert_eq!(missing, "_etcd-server-blue._tcp.example.org: no such SRV record");
     let withdrawn = ask(&resolver, "etcd-server", "example.org").await.unwrap_err();
-    assert_eq!(withdrawn, "_etcd-server._tcp.example.org: the domain does not offer this service");
+    assert_eq!(withdrawn, "_etcd-server._tcp.example.org: the SRV records list no usable host for this service");
     let before = server.asked().len();
     for nonsense in ["no..name", "a b", "-a.org", "ex\u{e4}mple.org", &"a".repeat(64), &"a.".repeat(130)] {
         let problem = ask(&resolver, "etcd-server", nonsense).await.unwrap_err();

@@ -85,7 +85,8 @@ impl Database {
         let is_whole = meta.pages.checked_mul(meta.page_bytes.into()).is_some_and(|needed| needed <= bytes);
         if !is_whole || ![0, DIGEST_BYTES].contains(&(bytes % 512)) {
             let what = format!(
-                "the file is truncated: {bytes} bytes for {} pages of {} bytes each",
+                "the file is truncated: its size is {bytes} bytes, and its meta page specifies {} pages of {} bytes \
+                 each",
                 meta.pages, meta.page_bytes
             );
             return Err(Error::damaged(path, what));

@@ -64,9 +64,9 @@ fn text(found: &Lineage) -> String {
     for range in restorable(found) {
         let (first, since) = (range.base.name.revision, show(range.base.name.time));
         let _ = match range.last() {
-            last if last == first => writeln!(text, "Can be restored: revision {first}, as of {since}"),
+            last if last == first => writeln!(text, "Restorable: revision {first}, as of {since}"),
             last => {
-                writeln!(text, "Can be restored: revisions {first} to {last}, from {since} to {}", show(range.until()))
+                writeln!(text, "Restorable: revisions {first} to {last}, from {since} to {}", show(range.until()))
             }
         };
         if let Some(beyond) = range.beyond {

@@ -57,7 +57,7 @@ pub fn run(args: NowArgs) -> Result<(), Failure> {
         "json" => true,
         other => {
             return Err(Failure::feature(format!(
-                "backup now does not support the output format {other:?}: use simple or json"
+                "`kontiki backup now` does not support the output format {other:?}: use simple or json"
             )));
         }
     };
@@ -104,8 +104,8 @@ pub fn run(args: NowArgs) -> Result<(), Failure> {
     }
     if keep.is_some() && repository.name.branch.is_none() {
         eprintln!(
-            "Warning: --keep does not delete any backups until the members are upgraded, because the older backups \
-             may belong to another cluster with the same ID"
+            "Warning: --keep deleted no backups: this version of the server does not report its cluster lineage, so \
+             the older backups may belong to another cluster with the same ID. Upgrade the members"
         );
     }
     let tidy = || {

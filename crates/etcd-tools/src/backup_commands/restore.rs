@@ -83,7 +83,11 @@ fn summary(found: &Lineage) -> String {
     let keys = keys_at_end(&found.repository, &last)
         .map_or_else(|problem| format!("unknown ({problem})"), |keys| keys.to_string());
     let (since, until) = (time::show(first.time), time::show(last.until()));
-    format!("from {since} to {until}, revisions {} to {}, keys at the end: {keys}", first.revision, last.last())
+    format!(
+        "from {since} to {until}, revisions {} to {}, keys at the last revision: {keys}",
+        first.revision,
+        last.last()
+    )
 }
 
 fn keys_at_end(repository: &Repository, chain: &Chain) -> Result<u64, BackupError> {

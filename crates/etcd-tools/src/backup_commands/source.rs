@@ -114,8 +114,8 @@ pub fn mention_other_tenants(location: &Location) -> Result<(), Failure> {
     let destination = location.address.trim_end_matches('/');
     if count > 0 {
         eprintln!(
-            "This command covered only the default tenant. For the other tenants ({count}), use --from \
-             {destination}/tenants/NAME, `kontiki backup verify --all` or `kontiki tenant restore`"
+            "This command processed only the default tenant. For the other tenants at this destination ({count} \
+             found), use --from {destination}/tenants/NAME, `kontiki backup verify --all` or `kontiki tenant restore`"
         );
     }
     Ok(())

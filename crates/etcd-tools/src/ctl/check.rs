@@ -107,7 +107,7 @@ async fn datascale(context: &Context, args: &CheckArgs<ScalePrefix>) -> Result<(
     let prefix = &args.prefix.prefix;
     let [endpoint] = context.settings.endpoints.as_slice() else {
         return Err(Failure::arguments(
-            "check datascale measures the memory of a single member: specify exactly one address with --endpoints",
+            "`check datascale` measures the memory of a single member: specify exactly one address with --endpoints",
         ));
     };
     refuse_keys(context, prefix).await?;

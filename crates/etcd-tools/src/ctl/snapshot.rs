@@ -136,11 +136,11 @@ fn save_stopped(data_dir: &Path, path: &Path) -> Result<(), Failure> {
     drop(progress);
     let header = stream.header();
     let text = format!(
-        "Snapshot saved at {}\nIt contains the member's last checkpoint: revision {}, log index {}. Later log \
-         entries are not included,\nbecause a single member cannot tell which of them were committed. If the cluster \
-         is running, use --endpoints instead.\nAfter a crash, many entries may be missing; `kontiki check` shows the \
-         last log index. To include them, start a member\nwith --force-new-cluster on a copy of the data directory, \
-         and take a snapshot of that member.\n",
+        "Snapshot saved at {}\nIt contains the member's last checkpoint: revision {}, log index {}. Later log entries \
+         are not included,\nbecause a single member cannot tell which of them were committed. If the cluster is \
+         running, use --endpoints instead.\nAfter a crash, many entries may be missing; `kontiki check` shows the \
+         last log index. To include those entries, start a member\nwith --force-new-cluster on a copy of the data \
+         directory, and take a snapshot of that member.\n",
         path.display(),
         header.revision,
         header.index,

@@ -127,8 +127,8 @@ impl Saving {
         });
         fs::rename(&self.path, &kept).map_err(|error| failed("rename", &self.path, &error))?;
         eprintln!(
-            "Warning: this snapshot (cluster {:x}, revision {}) is not a later version of the snapshot it replaces \
-             (cluster {:x}, revision {}), so the previous file was kept as {}",
+            "Warning: this snapshot (cluster {:x}, revision {}) does not supersede the existing file (cluster {:x}, \
+             revision {}), so the existing file was kept as {}",
             new.cluster_id,
             new.revision,
             former.cluster_id,

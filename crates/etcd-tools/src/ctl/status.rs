@@ -30,7 +30,9 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
         Format::Json => format!("{}\n", report::json(&report)),
         Format::Table => report::table(&report).draw(),
         Format::Fields | Format::Protobuf => {
-            return Err(Failure::feature("status supports only the simple, json and table output formats"));
+            return Err(Failure::feature(
+                "`kontiki ctl status` supports only the simple, json and table output formats",
+            ));
         }
     };
     print(text.as_bytes())?;

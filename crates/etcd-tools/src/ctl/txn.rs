@@ -188,7 +188,7 @@ mod tests {
         }
         assert!(parse("\nfrob a\n\n\n").unwrap_err().starts_with("invalid txn request: frob a"));
         assert!(parse("\nget a --bogus\n\n\n").unwrap_err().contains("--bogus"));
-        assert!(parse("\nput \"a\n\n\n").unwrap_err().contains("not closed"));
+        assert!(parse("\nput \"a\n\n\n").unwrap_err().contains("unterminated double-quoted string"));
         assert!(parse("\nput a\n\n\n").unwrap_err().starts_with("put command needs"));
     }
 

@@ -68,13 +68,13 @@ pub async fn run(context: &Context, args: WatchArgs) -> Result<(), Failure> {
     let mut watcher = args.watcher(printer, |name| std::env::var_os(name))?;
     let mut connection = context.connect(0).await?;
     loop {
-        let broken = match watcher.follow(&connection).await? {
+        let reason = match watcher.follow(&connection).await? {
             Some(status) if may_go_on(&status) => describe(&status, &connection.endpoint),
             Some(status) => return Err(connection.failure(&status)),
             None => format!("{} closed the stream", connection.endpoint),
         };
         if !std::mem::replace(&mut watcher.interrupted, true) {
-            eprintln!("the watch was interrupted ({broken}); retrying");
+            eprintln!("the watch was interrupted ({reason}); retrying");
         }
         connection = loop {
             sleep(RETRY_PAUSE).await;

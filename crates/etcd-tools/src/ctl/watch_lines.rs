@@ -94,7 +94,7 @@ fn parse(line: &str, printer: Printer, variable: impl Fn(&str) -> Option<OsStrin
     match parsed {
         Ok(Line::Progress) => Ok(None),
         Ok(Line::Watch(args)) => args.watcher(printer, variable).map(Some).map_err(|failure| failure.to_string()),
-        Err(_) => Err("only support watch and progress: watch [flags] KEY [RANGE_END] [-- COMMAND]".into()),
+        Err(_) => Err("only `watch` and `progress` are supported: watch [flags] KEY [RANGE_END] [-- COMMAND]".into()),
     }
 }
 

@@ -12,7 +12,7 @@ pub fn split(line: &str) -> Result<Vec<Vec<u8>>, String> {
         let (word, tail) = match first {
             '"' => quoted(rest)?,
             '\'' => {
-                let (word, tail) = rest[1..].split_once('\'').ok_or("a single quote is not closed")?;
+                let (word, tail) = rest[1..].split_once('\'').ok_or("unterminated single-quoted string")?;
                 (word.as_bytes().to_vec(), tail)
             }
             _ => {
@@ -28,10 +28,10 @@ pub fn split(line: &str) -> Result<Vec<Vec<u8>>, String> {
 
 /// Reads a word in double quotes at the beginning of `text`. Returns its value and the text after it.
 pub fn quoted(text: &str) -> Result<(Vec<u8>, &str), String> {
-    let mut rest = text.strip_prefix('"').ok_or("a double quote is missing")?;
+    let mut rest = text.strip_prefix('"').ok_or("expected a double-quoted string")?;
     let mut word = Vec::new();
     loop {
-        let end = rest.find(['"', '\\']).ok_or("a double quote is not closed")?;
+        let end = rest.find(['"', '\\']).ok_or("unterminated double-quoted string")?;
         word.extend_from_slice(&rest.as_bytes()[..end]);
         if rest.as_bytes()[end] == b'"' {
             return Ok((word, &rest[end + 1..]));

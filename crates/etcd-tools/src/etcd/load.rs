@@ -69,12 +69,13 @@ pub fn load(database: &Database, meta: &Meta, near: &Path) -> Result<Loader, Err
     drop(progress);
     for id in loader.end_history()? {
         eprintln!(
-            "WARNING: etcd has keys attached to lease {id:x}, which does not exist, so these keys never expire. They \
-             were imported; to delete them, run `kontiki ctl lease revoke {id:x}`"
+            "WARNING: etcd has keys attached to lease {id:x}, which does not exist, so these keys never expire. The \
+             keys were imported; to delete them, run `kontiki ctl lease revoke {id:x}`"
         );
     }
     for key in schema::small_bucket(database, schema::ALARMS)?.into_keys() {
-        let raised = rpc::AlarmMember::decode(key).map_err(|_| database.damaged("an alarm is unreadable"))?;
+        let raised =
+            rpc::AlarmMember::decode(key).map_err(|_| database.damaged("an alarm record cannot be decoded"))?;
         if let Some(alarm) = alarm(raised.alarm) {
             loader.apply(&Command::Alarm { raise: true, member: raised.member_id, alarm })?;
         }
@@ -84,13 +85,14 @@ pub fn load(database: &Database, meta: &Meta, near: &Path) -> Result<Loader, Err
 
 /// Decodes a row of the history. None for the empty row by which etcdutl raises the revision.
 fn version(database: &Database, meta: &Meta, key: &[u8], row: Bytes) -> Result<Option<Written>, FileError> {
-    let place = Place::decode(key).ok_or_else(|| database.damaged("a revision is unreadable"))?;
+    let place = Place::decode(key)
+        .ok_or_else(|| database.damaged("a revision number in the `key` bucket cannot be decoded"))?;
     let Place { revision, sub, deleted } = place;
     if row.is_empty() && revision <= meta.compacted {
         return Ok(None);
     }
     let kv = mvccpb::KeyValue::decode(row).ok().filter(|kv| deleted || kv.mod_revision == revision);
-    let kv = kv.ok_or_else(|| database.damaged(format!("a key at revision {revision} is unreadable")))?;
+    let kv = kv.ok_or_else(|| database.damaged(format!("a key at revision {revision} cannot be decoded")))?;
     let mvccpb::KeyValue { key, create_revision, version, value, lease, .. } = kv;
     Ok(Some(Written {
         kv: KeyValue { key, create_revision, mod_revision: revision, version, value, lease },
@@ -104,7 +106,7 @@ fn leases(database: &Database) -> Result<Vec<(i64, i64)>, FileError> {
     database.rows(schema::LEASES, |key, row| {
         let is_sound = |lease: &Lease| key[..] == lease.id.to_be_bytes() && (1..=LEASE_TTL_MAX).contains(&lease.ttl);
         let lease =
-            Lease::decode(row).ok().filter(is_sound).ok_or_else(|| database.damaged("a lease is unreadable"))?;
+            Lease::decode(row).ok().filter(is_sound).ok_or_else(|| database.damaged("a lease record is invalid"))?;
         leases.push((lease.id, lease.ttl));
         Ok::<(), FileError>(())
     })?;
@@ -115,7 +117,7 @@ fn accounts(database: &Database) -> Result<Accounts, FileError> {
     let (enabled, revision) = schema::auth_status(database)?;
     let mut accounts = Accounts { enabled, revision, ..Accounts::default() };
     let unreadable =
-        |name: &Bytes| database.damaged(format!("the user or role \"{}\" is unreadable", name.escape_ascii()));
+        |name: &Bytes| database.damaged(format!("the user or role \"{}\" cannot be decoded", name.escape_ascii()));
     let text = |name: &Bytes| String::from_utf8(name.to_vec()).map_err(|_| unreadable(name));
     for (name, row) in schema::small_bucket(database, schema::USERS)? {
         let user = auth::User::decode(row).ok().filter(|user| user.name == name).ok_or_else(|| unreadable(&name))?;

@@ -28,7 +28,7 @@ pub fn draw(report: &Report, colours: bool) -> String {
         } else if report.has_problems() {
             format!("is {}", paint(RED, "not healthy"))
         } else {
-            format!("seems healthy, but {}", paint(YELLOW, "not everything could be checked"))
+            format!("seems healthy, but {}", paint(YELLOW, "some checks could not be run"))
         };
         let first_aid = if report.has_problems() { format!(" {}", report.verdict) } else { String::new() };
         format!("Cluster {:x} {verdict}.{first_aid}\n{}\n", report.cluster_id, bearing(report))
@@ -61,7 +61,7 @@ fn bearing(report: &Report) -> String {
         Some(name) => format!("The leader is {name} (term {})", report.term),
         None => "There is no leader".to_string(),
     };
-    let bears = match report.spare {
+    let tolerance = match report.spare {
         None => match report.writable {
             Some(false) => "The cluster is not accepting writes".to_string(),
             Some(true) => "The cluster is accepting writes".to_string(),
@@ -72,8 +72,8 @@ fn bearing(report: &Report) -> String {
         Some(spare) => format!("The cluster can tolerate {spare} member failures"),
     };
     match report.voters {
-        0 => format!("{leader}. {bears}."),
-        voters => format!("{} of {voters} voting members are responding. {leader}. {bears}.", report.reachable),
+        0 => format!("{leader}. {tolerance}."),
+        voters => format!("{} of {voters} voting members are responding. {leader}. {tolerance}.", report.reachable),
     }
 }
 

@@ -157,7 +157,7 @@ fn what_the_command_line_lacks_says_nothing_about_the_cluster() {
     assert!(!report.healthy() && problems(&report).is_empty(), "{:?}", report.findings);
     let text = screen::draw(&report, false);
     assert!(
-        text.contains("seems healthy, but not everything could be checked") && text.contains("is accepting writes"),
+        text.contains("seems healthy, but some checks could not be run") && text.contains("is accepting writes"),
         "{text}"
     );
     assert!(json(&report).to_string().contains("\"writable\":true"));

@@ -60,7 +60,7 @@ pub async fn follow(
         }
         if said.elapsed() >= SAY_EVERY {
             said = Instant::now();
-            eprintln!("at revision {}: {} changes replicated", followed.revision, followed.changes);
+            eprintln!("caught up to revision {} (changes replicated: {})", followed.revision, followed.changes);
         }
     }
     Ok(followed)

@@ -44,7 +44,7 @@ fn parse(text: &str) -> Result<Passwords, (usize, &'static str)> {
         if had_quotes {
             passwords.warnings.push(format!(
                 "line {number}: the quotes around the password of {name} were removed; if they are part of the \
-                 password, enclose it in the other kind of quotes"
+                 password, enclose the password in single quotes if it contains double quotes, or vice versa"
             ));
         }
         passwords.of.insert(name.to_owned(), password.to_owned());

@@ -66,8 +66,8 @@ impl Report {
     /// What was not copied, in most cases because the API does not provide it.
     pub fn missing(&self) -> Vec<String> {
         let mut missing = vec![
-            "revisions: keys keep their order but get new revisions; clients that stored an etcd revision must read \
-             the keys again"
+            "revisions: keys are assigned new revisions, in the original order; clients that stored an etcd revision \
+             must read the keys again"
                 .to_string(),
             "create revisions and versions of keys: every key starts at version 1".to_string(),
             "history: only the current value of each key was copied".to_string(),
@@ -106,11 +106,11 @@ impl Report {
             ));
         }
         if self.expired > 0 {
-            missing.push(format!("{} keys whose leases expired during the import", self.expired));
+            missing.push(format!("keys whose leases expired during the import: {}", self.expired));
         }
         if self.split > 0 {
             missing.push(format!(
-                "the atomicity of {} revisions that were too large for one transaction and had to be split",
+                "atomicity of revisions that were too large for one transaction (revisions split: {})",
                 self.split
             ));
         }
@@ -146,8 +146,8 @@ impl Report {
         } else {
             let (source, target) = (&self.source_sum, &self.target_sum);
             text += &format!(
-                "MISMATCH: etcd has {} keys (SHA-256 {}), but the target has {} ({}). Either a client wrote to the \
-                 target, or leases expired. Run the import again with --resume\n",
+                "MISMATCH: etcd has {} keys (SHA-256 {}), but the target has {} (SHA-256 {}). Either a client wrote \
+                 to the target, or leases expired. Run the import again with --resume\n",
                 source.keys, source.digest, target.keys, target.digest
             );
         }

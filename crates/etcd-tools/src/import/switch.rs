@@ -94,7 +94,7 @@ impl Paths {
         if let Some(path) = in_the_way {
             return Err(Error::unusable(
                 path,
-                "left over from an earlier import. Move it out of the way and run the import again",
+                "this path is left over from an earlier import. Move it elsewhere and run the import again",
             ));
         }
         make_dir(&self.importing)?;

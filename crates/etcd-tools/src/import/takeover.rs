@@ -76,9 +76,9 @@ fn take_over(args: &ImportArgs, source: &Paths) -> Result<Option<Report>, Error>
     for (old, new) in left_behind {
         let (old, new) = (old.display(), new.display());
         eprintln!(
-            "WARNING: {old} was a symbolic link or a mount point, but the new files in {new} are not on the same \
-             disk. To keep using that disk, move {new} to it before the first start, and leave a symbolic link in \
-             its place"
+            "WARNING: {old} was a symbolic link or a mount point, but the imported files in {new} are not on the disk \
+             that it referred to. To keep using that disk, move {new} there before you first start the member, and \
+             leave a symbolic link in its place"
         );
     }
     Ok(Some(Report { aside: into.is_none().then(|| source.aside.clone()), ..report }))

@@ -51,8 +51,8 @@ impl Report {
              leases   {leases}, each reset to its full time to live\n  \
              users    {users}, roles {roles}, authentication {auth}\n  \
              alarms   {alarms}\n  \
-             log      ends at term {term}, index {index}. Requests only in the log: {requests}; not marked as \
-             committed: {uncommitted}\n  \
+             log      ends at term {term}, index {index}. Requests replayed from the log: {requests}; entries not \
+             known to be committed: {uncommitted}\n  \
              cluster  {cluster_id:x}\n",
             self.dir.display(),
             self.took.as_secs_f64(),
@@ -81,7 +81,7 @@ impl Report {
         };
         text += &format!(
             "Start `kontiki server` with etcd's flags. The original etcd files are preserved in {}.\nTo roll back, \
-             move {} out of the way and rename the preserved directory to that path",
+             move {} elsewhere and rename the preserved directory to that path",
             aside.display(),
             self.member.display(),
         );

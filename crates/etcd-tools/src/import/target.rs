@@ -35,8 +35,8 @@ pub async fn refuse_data(target: &Context) -> Result<(), Failure> {
         return Ok(());
     }
     Err(Failure::arguments(format!(
-        "the target already contains {keys} keys, {leases} leases, {users} users and {roles} roles: use an empty \
-         cluster, or resume an interrupted import with --resume"
+        "the target already contains data (keys: {keys}, leases: {leases}, users: {users}, roles: {roles}): use an \
+         empty cluster, or resume an interrupted import with --resume"
     )))
 }
 

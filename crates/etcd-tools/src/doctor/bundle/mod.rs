@@ -195,8 +195,7 @@ fn machine(seen: &Seen) -> String {
     let cores = std::thread::available_parallelism().map_or(0, usize::from);
     let is_ours = |name: &String| ["ETCD", "KONTIKI", "AWS_", "OTEL_"].iter().any(|prefix| name.starts_with(prefix));
     let variables: Vec<String> = environment().map(|(name, _)| name).filter(is_ours).collect();
-    let mut text =
-        format!("seconds since 1970: {:.0}\ncores: {cores}\nvariables that are set: {variables:?}\n", seen.now);
+    let mut text = format!("Unix time: {:.0}\ncores: {cores}\nenvironment variables: {variables:?}\n", seen.now);
     for path in platform::current().diagnostic_files() {
         if let Ok(content) = std::fs::read_to_string(path) {
             write!(text, "\n{path}\n{content}").expect("a string takes whatever is written");

@@ -10,8 +10,9 @@ const GRACE: f64 = 600.0;
 /// Seconds for which changes may wait to be saved.
 const PENDING_MAX: f64 = 300.0;
 
-const ADVICE: &str = "check the leader's log for the reason. Usually the backup destination (--backup-to) is full, \
-                      is unreachable, or rejects the credentials. Until it is fixed, take backups manually";
+const ADVICE: &str = "check the leader's log for the reason. Usually the backup destination (--backup-to) is full, is \
+                      unreachable, or rejects the credentials. Until scheduled backups work again, take backups \
+                      manually";
 
 /// Checks the metrics of backups. Only some members may know the newest backup.
 pub fn check(case: &Case<'_>, found: &mut Found) {
@@ -21,7 +22,8 @@ pub fn check(case: &Case<'_>, found: &mut Found) {
     if interval <= 0.0 {
         return found.gap(
             "backups",
-            "no member has scheduled backups (--backup-to). Make sure that the cluster is backed up some other way",
+            "no member is configured to take scheduled backups (--backup-to). Make sure that the cluster is backed up \
+             some other way",
         );
     }
     let finding = |id, what: String| Finding::new(id, what, ADVICE).run([case.command("backup now", "--to=backups")]);

@@ -133,15 +133,18 @@ fn storm(case: &Case<'_>, visit: &Visit, found: &mut Found) {
                 "clients are creating {created:.0} watches per second on {name}{}",
                 most(|traffic| &traffic.watches)
             ),
-            "after a restart, this subsides without intervention. Otherwise, a client is retrying a failing watch \
-             in a loop, often at a compacted revision. That client must read the keys again and back off between \
-             attempts",
+            "if a member has just restarted, clients are reconnecting and the rate will drop shortly. Otherwise, a \
+             client is retrying a failing watch in a loop, often at a compacted revision. That client must read the \
+             keys again and back off between attempts",
         ));
     } else if has_many_watches && events >= STORM_EVENTS.max(STORM_FAN_OUT * changes) {
         let most = most(|traffic| &traffic.events);
         found.add(Finding::new(
             "watch-storm",
-            format!("{name} is sending {events:.0} watch events per second for {changes:.0} writes per second{most}"),
+            format!(
+                "{name} is sending {events:.0} watch events per second in response to {changes:.0} writes per \
+                 second{most}"
+            ),
             "write the watched keys less often, have clients watch only the keys that they need, and spread the \
              clients across all members",
         ));

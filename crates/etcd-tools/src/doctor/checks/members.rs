@@ -27,7 +27,7 @@ pub fn check(case: &Case<'_>, found: &mut Found) {
         let name = case.name(visit);
         if let Err(why) = &visit.metrics {
             found.gap(
-                format!("disk, clock, limits and watches of {name}"),
+                format!("disk, clock, resource limits and watches of {name}"),
                 format!("cannot read the member's metrics: {why}"),
             );
         }

@@ -97,9 +97,9 @@ fn adopt(case: &Case<'_>, finding: &report::Finding, found: &mut Found) {
 }
 
 const REGAIN_QUORUM: &str = "start the missing members with their existing data directories, and check the network \
-                             between them. No data is lost this way. As a last resort, if the data of most members is \
-                             permanently lost, restore a backup or start one surviving member once with \
-                             --force-new-cluster";
+                             between them. This recovers the cluster without data loss. As a last resort, if most \
+                             members have permanently lost their data, restore a backup or start one surviving member \
+                             with --force-new-cluster (for that start only)";
 const MAKE_ROOM: &str = "delete unneeded keys, compact (which discards all history) and defragment; or restart the \
                          members one at a time with a higher --quota-backend-bytes";
 
@@ -120,9 +120,9 @@ fn missing(case: &Case<'_>, finding: &report::Finding) -> Finding {
     }
     let add =
         case.ctl(&format!("member add --peer-urls={} -- {}", shell(member.peer_urls.join(",")), shell(&member.name)));
-    let advice = "start the member with its existing data directory, or find out why it is hung. If it exited, the \
-                  end of its log gives the reason. Run the following commands (without the leading #) only if its \
-                  data is lost; they replace the member";
+    let advice = "start the member with its existing data directory, or find out why it is hung. If it exited, check \
+                  the end of its log for the reason. Only if its data is lost, replace the member by running the \
+                  following commands without the leading #";
     Finding::new(id, what, advice).run([format!("# {remove}"), format!("# {add}")])
 }
 
@@ -146,11 +146,11 @@ fn leaderless(case: &Case<'_>, found: &mut Found) {
 fn shape(case: &Case<'_>, found: &mut Found) {
     let voters = case.report.voters;
     if voters > 0 && voters.is_multiple_of(2) {
-        let survived = counted(voters - case.report.quorum, "failure");
+        let failures = counted(voters - case.report.quorum, "failure");
         found.add(Finding::new(
             "even-voters",
             format!(
-                "the cluster has {voters} voting members and tolerates {survived}, the same as a cluster of {}",
+                "the cluster has {voters} voting members and tolerates {failures}, the same as a cluster of {}",
                 voters - 1
             ),
             "add or remove a member, unless a member replacement is in progress",

@@ -31,7 +31,7 @@ pub fn all(seen: &Seen, settings: &Settings, options: &Options, audience: Audien
             let case = Case::new(cluster, seen.now, settings, options, audience);
             membership::check(&case, &mut found);
             if cluster.visits.is_empty() {
-                found.gap("everything else in the cluster", "no member could be queried");
+                found.gap("all other cluster checks", "no member could be queried");
             } else {
                 members::check(&case, &mut found);
                 space::check(&case, &mut found);

@@ -40,13 +40,13 @@ fn history(case: &Case<'_>, visit: &Visit) -> Option<String> {
     let (kept, keys) = (status.header?.revision as f64 - compacted, visit.value("etcd_debugging_mvcc_keys_total")?);
     let takes_room = status.db_size_quota > 0 && status.db_size >= status.db_size_quota / 4;
     let is_old = visit.uptime(case.now).is_some_and(|uptime| uptime > DAY);
-    let (is_neglected, since) = match compacted {
+    let (is_neglected, compaction_status) = match compacted {
         0.0 => (kept >= 1e3 && (takes_room || is_old), "has never been compacted"),
         _ => (kept >= 1e6 && takes_room, "has not been compacted for a long time"),
     };
     let bytes = size(status.db_size.unsigned_abs());
     (is_neglected && kept >= 10.0 * keys)
-        .then(|| format!("the key history {since}: {kept} revisions occupy {bytes} (keys: {keys})"))
+        .then(|| format!("the MVCC history {compaction_status}: {kept} revisions occupy {bytes} (keys: {keys})"))
 }
 
 fn large_keys(case: &Case<'_>, found: &mut Found) {

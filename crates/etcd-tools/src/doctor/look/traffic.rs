@@ -89,7 +89,8 @@ pub async fn watch(context: &Context, member: &Connection) -> Result<Watched, St
         let mut responses = member.watch().watch(stream::iter([request]).chain(stream::pending())).await?.into_inner();
         Ok((responses.message().await?, responses))
     });
-    let (created, mut responses) = opened.await.map_err(|_| "the member did not start a watch")?.map_err(failed)?;
+    let (created, mut responses) =
+        opened.await.map_err(|_| "timed out waiting for the member to create a watch")?.map_err(failed)?;
     if created.is_none_or(|created| created.canceled) {
         return Err(NotCounted::Refused.to_string());
     }
