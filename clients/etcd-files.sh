@@ -185,7 +185,7 @@ killed() {
     fill $((keys / 10)); users
     kill_under_load 0
     timed import "$kontiki" import --data-dir killed0 --wal-dir killed-log
-    grep -q 'only in the log: [1-9]' import.log || fail 'no request was only in the log'
+    grep -q 'replayed from the log: [1-9]' import.log || fail 'no request was only in the log'
     grep ' log ' import.log
     start "$kontiki" 0 --wal-dir killed-log; ready 0
     # A single member of an old etcd responds before it has written its log, and can lose each client's last write itself.

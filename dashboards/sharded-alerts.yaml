@@ -30,7 +30,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "A store refuses clients because they could mistake it for a store of another cluster."
+          summary: "A store refuses clients because of a conflict with another cluster."
           description: "Job {{ $labels.job }}, store {{ $labels.instance }}: the store has probably lost its volume or was started without --join. It retains its data. Run `kontiki ranges --endpoints` with the store's address, and decide which cluster to keep."
           runbook: "docs/sharded/runbooks/wrong-cluster.md"
       - alert: kontikiStoreSeesOtherCluster

@@ -130,7 +130,7 @@ struct ChangeFlags {
     #[arg(long, value_name = "SIZE", value_parser = size)]
     bytes_per_second: Option<u64>,
     /// CPU limit for the tenant's requests, as a percentage of one core [default: 20]
-    #[arg(long, value_name = "N", value_parser = |text: &str| text.trim_end_matches('%').trim().parse::<u32>().map_err(|_| "expected a whole number, such as 50 for half a core"))]
+    #[arg(long, value_name = "N", value_parser = |text: &str| text.trim_end_matches('%').trim().parse::<u32>().map_err(|_| "expected a whole-number percentage, such as 50 for half a core"))]
     cpu_percent: Option<u32>,
     /// Maximum number of concurrent watches [default: 10000]
     #[arg(long, value_name = "N")]
@@ -171,7 +171,7 @@ struct RestoreArgs {
 }
 
 fn port(text: &str) -> Result<Port, String> {
-    let wrong = |_| "expected a port number or false. Put the tenant name before --port".to_owned();
+    let wrong = |_| "expected a port number or `false`. Put the tenant name before --port".to_owned();
     text.parse().map(Port::Any).or_else(|_| text.parse().map(Port::Number)).map_err(wrong)
 }
 
@@ -246,7 +246,7 @@ fn carry_out(TenantArgs { mut settings, command }: TenantArgs) -> Result<(), Fai
             let tenant = ask(Method::POST, format!("/{name}/undelete"), json!({ "name": new_name }))?;
             if tenant["port"].is_null() {
                 eprintln!(
-                    "The recovered tenant has no dedicated port. If it had one, that port now belongs to another \
+                    "The recovered tenant has no dedicated port. If it had one, the port was reassigned to another \
                      tenant; assign a new one with `kontiki tenant set NAME --port`"
                 );
             }

@@ -46,7 +46,7 @@ async fn who_may_do_what() {
             1,
             error(
                 "user name is empty",
-                "Authentication is enabled in this cluster: log in with --user (or ETCDCTL_USER), as NAME:PASSWORD."
+                "Authentication is enabled in this cluster: specify credentials with --user (or ETCDCTL_USER) in the form NAME:PASSWORD."
             )
         )
     );

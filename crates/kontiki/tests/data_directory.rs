@@ -57,7 +57,7 @@ async fn a_directory_that_others_can_read_is_closed_to_them() {
     cluster.start_member(0).await;
     assert_eq!(mode(&dir), 0o700);
     assert!(
-        cluster.log(0).contains("this path was accessible to other users") && cluster.log(0).contains("0755"),
+        cluster.log(0).contains("that was accessible to other users") && cluster.log(0).contains("0755"),
         "{}",
         cluster.log(0)
     );
@@ -82,7 +82,7 @@ async fn what_everybody_can_write_to_is_closed_with_a_warning() {
     places.iter().zip(before).for_each(|(place, mode)| set_mode(place, mode | 0o077));
     let log = started(&mut cluster).await;
     assert_eq!(places.each_ref().map(|place| mode(place)), before);
-    assert!(log.contains("all users on this machine could write to"), "{log}");
+    assert!(log.contains("all users on this machine had write access to"), "{log}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

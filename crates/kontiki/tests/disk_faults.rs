@@ -266,7 +266,7 @@ mod without_room {
                 assert_eq!(count(&cluster, &name).await, found, "what was acknowledged on a full disk survives");
             }
         }
-        assert!(cluster.log(0).contains("the disk of the write-ahead log is full"), "{}", cluster.log(0));
+        assert!(cluster.log(0).contains("the write-ahead log disk is full"), "{}", cluster.log(0));
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

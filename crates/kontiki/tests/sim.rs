@@ -101,7 +101,7 @@ fn many_seeds_give_a_summary_and_a_report() {
 fn marks_that_are_not_reached_fail_where_they_are_required() {
     let Said { code, out, error } = sim(&["--seeds", "3..4", "--profile", "calm", "--require-marks"]);
     assert_eq!(code, Some(1), "{out}{error}");
-    let line = out.lines().find(|line| line.starts_with("FAILED: required marks were not reached")).unwrap();
+    let line = out.lines().find(|line| line.starts_with("FAILED: required coverage marks were not reached")).unwrap();
     assert!(line.contains("leader crashed") && !line.contains("election won"), "{line}");
     assert!(!line.contains("goes on alone"), "no run can reach it: {line}");
 }

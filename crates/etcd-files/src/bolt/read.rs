@@ -84,9 +84,9 @@ impl Database {
             meta.ok_or_else(|| Error::damaged(path, "neither of the first two pages is a valid bbolt meta page"))?;
         let is_whole = meta.pages.checked_mul(meta.page_bytes.into()).is_some_and(|needed| needed <= bytes);
         if !is_whole || ![0, DIGEST_BYTES].contains(&(bytes % 512)) {
+            let problem = if is_whole { "the file is truncated or has extra bytes" } else { "the file is truncated" };
             let what = format!(
-                "the file is truncated: its size is {bytes} bytes, and its meta page specifies {} pages of {} bytes \
-                 each",
+                "{problem}: its size is {bytes} bytes, and its meta page specifies {} pages of {} bytes each",
                 meta.pages, meta.page_bytes
             );
             return Err(Error::damaged(path, what));

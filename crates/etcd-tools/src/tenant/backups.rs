@@ -18,7 +18,7 @@ pub fn choose(
 ) -> Result<(Repository, Backup), Failure> {
     if chosen.is_none() {
         for file in backups.unfinished() {
-            eprintln!("WARNING: {file} belongs to a newer backup that is still being written or is incomplete");
+            eprintln!("WARNING: {file} is part of a newer backup that is incomplete or still in progress");
         }
     }
     backups.choose(served.and_then(owner).as_ref(), chosen).map_err(Failure::caused_by)

@@ -39,7 +39,7 @@ impl Admin {
         }
         connected?;
         Err(Failure::connection(
-            "none of the endpoints serves HTTP. If the members use --listen-client-http-urls, add one of those URLs \
+            "no endpoint serves the HTTP API. If the members use --listen-client-http-urls, add one of those URLs \
              to the endpoints",
         ))
     }

@@ -29,7 +29,7 @@ fn state(tenant: &Value) -> String {
             "full: writes are rejected until 10% of the quota is free".to_owned()
         }
         ("serving", None) if tenant["backup_trouble"].is_string() => {
-            format!("serving, but its backup has failed: {}", text(&tenant["backup_trouble"]))
+            format!("serving, but its last backup failed: {}", text(&tenant["backup_trouble"]))
         }
         ("serving", None) if tenant["moving"] == true => "moving".to_owned(),
         ("serving", None) if tenant["open"] == true => "open".to_owned(),

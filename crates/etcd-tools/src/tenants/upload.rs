@@ -37,7 +37,7 @@ impl Admin {
         let exists = self.find(name).await?.is_some();
         if exists && restore.replace.is_some() && restore.bump_revision == 0 {
             eprintln!(
-                "WARNING: without --bump-revision, you must restart clients that cache data, such as Kubernetes, \
+                "WARNING: without --bump-revision, you must restart clients that cache data (such as Kubernetes) \
                  after the restore"
             );
         }

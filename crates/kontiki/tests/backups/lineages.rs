@@ -94,8 +94,14 @@ async fn a_start_with_an_empty_disk_neither_hides_nor_removes_the_backups_before
 
     for choice in [&[][..], &["--cluster", full.split_once('-').unwrap().0], &["--revision=4"]] {
         let question = folder.restore(&Cluster::prepare(1, &[]), 0, choice).unwrap_err();
-        has(question.split_once(&full).unwrap().1.lines().nth(1).unwrap(), "revisions 1 to 4, keys at the end: 2");
-        has(question.split_once(&empty).unwrap().1.lines().nth(1).unwrap(), "revisions 1 to 1, keys at the end: 0");
+        has(
+            question.split_once(&full).unwrap().1.lines().nth(1).unwrap(),
+            "revisions 1 to 4, keys at the last revision: 2",
+        );
+        has(
+            question.split_once(&empty).unwrap().1.lines().nth(1).unwrap(),
+            "revisions 1 to 1, keys at the last revision: 0",
+        );
     }
     assert_eq!(folder.keys_of(&full).await, keys);
 
@@ -186,7 +192,9 @@ async fn a_cluster_inherits_its_own_backups_of_an_earlier_version_and_no_others(
     let (own, foreign) = (folder.make_old(&id), folder.make_old(&other_id));
     let question = folder.command("restore", &[]).unwrap_err();
     let old_id = folder.history_at(4, &[]).await;
-    [&old_id, "keys at the end: 3", "keys at the end: 1"].iter().for_each(|part| has(&question, part));
+    [&old_id, "keys at the last revision: 3", "keys at the last revision: 1"]
+        .iter()
+        .for_each(|part| has(&question, part));
 
     // The changes go on without a gap, from the old folder into the new one.
     cluster.start_all().await;
@@ -194,7 +202,7 @@ async fn a_cluster_inherits_its_own_backups_of_an_earlier_version_and_no_others(
     let from_first = ["--cluster", &id, "--backup=1", "--revision=3", "--data-dir=from-first"];
     has(
         &until("the changes are saved", async || folder.command("restore", &from_first).ok()).await,
-        "plus 2 later revisions",
+        "Revisions replayed from the change log: 2.",
     );
     cluster.kill(0);
     HASTY.iter().for_each(|flag| cluster.add_flag(0, (*flag).to_owned()));
@@ -229,7 +237,7 @@ async fn what_an_earlier_version_saves_after_the_upgrade_has_begun_is_not_hidden
             std::fs::remove_file(file).unwrap();
         }
     }
-    has(&folder.command("restore", &[]).unwrap_err(), "revisions 1 to 4, keys at the end: 3");
+    has(&folder.command("restore", &[]).unwrap_err(), "revisions 1 to 4, keys at the last revision: 3");
     cluster.start_all().await;
     until("it is inherited", async || (folder.histories().len() == 1).then_some(())).await;
     has(&folder.command("restore", &[]).unwrap(), "at revision 4 ");

@@ -114,7 +114,7 @@ async fn storages_are_taken_as_they_are() {
         assert_eq!(list(&mock)["backups"].as_array().unwrap().len(), count);
     }
     mock.bucket().paging = Paging::Broken;
-    has(&backup(&mock, "list", &[]).unwrap_err(), "did not return the rest of the listing");
+    has(&backup(&mock, "list", &[]).unwrap_err(), "repeated a continuation token");
 
     for number in 0..9 {
         put(&cluster, 0, &format!("large/{number}"), &number.to_string().repeat(1 << 20)).await;

@@ -96,7 +96,11 @@ fn agrees(
     let pairs = [((leader + 1) % 3, (leader + 2) % 3), ((leader + 2) % 3, (leader + 1) % 3)];
     pairs.iter().for_each(|(from, to)| case.cluster.links.block(*from, *to, true));
     eventually(|| match case.cluster.tool(tool.0, tool.1) {
-        Err(text) if text.contains("one more failure can stop them. Check the network between") => Ok(()),
+        Err(text)
+            if text.contains("one more failure could make the cluster unavailable. Check the network between") =>
+        {
+            Ok(())
+        }
         other => Err(format!("{other:?}")),
     });
     pairs.iter().for_each(|(from, to)| case.cluster.links.block(*from, *to, false));

@@ -21,7 +21,7 @@ fn point_in_time_recovery() {
     let seen = drill.field(0, "get key", "Revision");
     drill.backed_up(destination, seen);
 
-    assert!(drill.on(0, &page.commands(), &[]).contains("Can be restored"));
+    assert!(drill.on(0, &page.commands(), &[]).contains("Restorable"));
     let mut words = vec![("TIME", time.as_str()), ("TOKEN", "restored-1"), ("BUMP", "1000")];
     let stop = page.commands();
     for machine in 0..3 {
@@ -119,6 +119,6 @@ fn backup_failing() {
     assert!(drill.on(0, &page.commands(), &[("DIRECTORY", "manual")]).contains("Saved and verified a backup"));
     std::fs::remove_file(obstacle).unwrap();
     drill.backed_up(destination, 2);
-    assert!(drill.on(0, &page.commands(), &[]).contains("Can be restored"));
+    assert!(drill.on(0, &page.commands(), &[]).contains("Restorable"));
     assert!(drill.on(0, &page.commands(), &[]).contains("ok: "));
 }

@@ -221,7 +221,7 @@ fn one_of_three_is_restored_as_a_cluster_of_its_own() {
     );
     drill.logs(0, "This member has stopped serving requests");
     let get = format!("ETCDCTL_COMMAND_TIMEOUT=2s kontiki ctl --endpoints {} get old", drill.client_urls[0]);
-    drill.shell.until(&get, |succeeded, text| !succeeded && text.contains("at this member's address"));
+    drill.shell.until(&get, |succeeded, text| !succeeded && text.contains("lists this member's address"));
     put(&drill, &[1, 2], "later");
 
     on(&mut drill, &[1, 2], STOP);
@@ -263,7 +263,7 @@ fn a_majority_returns_after_a_member_was_forced_to_go_on_alone() {
     put(&drill, &[1, 2], "later");
     on(&mut drill, &[0], START);
     let get = format!("ETCDCTL_COMMAND_TIMEOUT=2s kontiki ctl --endpoints {} get theirs", drill.client_urls[1]);
-    drill.shell.until(&get, |succeeded, text| !succeeded && text.contains("which is still part of a quorum"));
+    drill.shell.until(&get, |succeeded, text| !succeeded && text.contains("still part of a separate quorum"));
     drill.logs(0, "is part of a separate quorum");
     put(&drill, &[0], "forced");
 
@@ -292,7 +292,7 @@ fn two_survivors_are_both_forced_to_go_on_alone() {
     let gets = [get(0), get(1)];
     for get in &gets {
         drill.shell.until(get, |succeeded, text| {
-            !succeeded && text.contains("a cluster with the same ID is running without it")
+            !succeeded && text.contains("a cluster with the same ID is running without this member")
         });
     }
     on(&mut drill, &[1], STOP);

@@ -123,7 +123,7 @@ async fn entries_that_no_store_has_any_more_are_named_in_the_status() {
         }
     }
     stores[0].start(&[]);
-    until_reported(&stores[0], "1 of its replicas have stopped");
+    until_reported(&stores[0], "has stopped 1 of its replicas");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

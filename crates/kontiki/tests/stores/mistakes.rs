@@ -18,7 +18,7 @@ fn wrong_flags_are_refused_before_anything_is_written() {
         ("--listen=localhost", "the port is missing"),
         (&format!("--listen={taken}"), "in use by another process"),
         (&format!("--peer-listen={taken}"), "--peer-listen"),
-        (&format!("--peer-listen={own}"), "each needs its own"),
+        (&format!("--peer-listen={own}"), "choose different ports"),
         (&store.join(), "lists only this store"),
         (&store.join().replace("127.0.0.1", "localhost"), "lists only this store"),
         (&format!("--join=https://{taken}"), "https needs --cert-file"),

@@ -46,7 +46,7 @@ fn commands_of_the_etcd_store_recognise_a_sharded_store() {
         let said = refused(place, &command.split(' ').collect::<Vec<_>>());
         assert!(said.contains("`kontiki ranges restore`"), "{command}: {said}");
     }
-    assert!(refused(place, &["demo", "--data-dir=data"]).contains("not of a demo"));
+    assert!(refused(place, &["demo", "--data-dir=data"]).contains("not to a demo"));
     assert!(!place.join("file").exists() && !place.join("data/demo.lock").exists());
 }
 

@@ -214,7 +214,7 @@ impl Host {
         match before(&*self.site.environment.clock, deadline, advance).await {
             Some(Ok(())) => Ok(()),
             Some(Err(_)) | None => Err(TenantError::Unavailable(
-                "the tenant has changed and the member cannot read the tenant directory".to_owned(),
+                "the tenant's configuration has changed and this member cannot read the tenant directory".to_owned(),
             )),
         }
     }

@@ -236,7 +236,7 @@ impl Host {
         }
 
         let mut engine = Engine::new(NodeId(member_id), log, template.engine, environment.clock.now());
-        engine.remember_forks(disk, &dir).map_err(io("read the fork records in", &dir))?;
+        engine.remember_forks(disk, &dir).map_err(io("read the split-brain records in", &dir))?;
         engine.let_groups_sleep(template.election_timeout / 10, environment.entropy.draw());
         let (inbox, orders) = (Arc::<Inbox<TenantMachine>>::default(), engine.orders());
         let site = Arc::new(Site {

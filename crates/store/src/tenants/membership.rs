@@ -187,7 +187,7 @@ impl Host {
                 }
                 count => {
                     return Err(TenantError::Invalid(format!(
-                        "{count} tenants would lose quorum without member {member:x}, or have not yet been replicated \
+                        "{count} of the tenants would lose quorum without member {member:x} or are not yet replicated \
                          to the member that received this request. Their data is still being moved: wait until \
                          `kontiki tenant list` shows no tenant as moving, then try again"
                     )));

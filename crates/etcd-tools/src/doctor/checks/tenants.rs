@@ -23,7 +23,7 @@ pub fn check(case: &Case<'_>, found: &mut Found) {
     let full_advice = "compact the tenants' history, delete keys, or raise the quota with `kontiki tenant set NAME \
                        --quota`. The tenants then accept writes again automatically";
     let limited_advice =
-        "find out why the clients send so many requests, or raise the rate limits with `kontiki tenant set`";
+        "find out why the clients are sending so many requests, or raise the rate limits with `kontiki tenant set`";
     for (id, names, what, advice) in [
         ("tenant-full", full, "have reached their quota and are rejecting writes", full_advice),
         (

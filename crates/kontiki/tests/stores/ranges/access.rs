@@ -55,7 +55,10 @@ impl Guarded {
             cluster.terminal.text(&by("admin", line)).await;
         }
         cluster.terminal.until(&by("admin", "access list"), |list| list["stores"][0] == "store").await;
-        cluster.terminal.refuses(&by("admin", "access grant teller --write bank"), "grant it --steer first").await;
+        cluster
+            .terminal
+            .refuses(&by("admin", "access grant teller --write bank"), "first grant it the permission")
+            .await;
         for rights in
             ["admin --steer", "teller --write bank", "auditor --read bank", "shop --write shop", "prometheus --monitor"]
         {
@@ -282,7 +285,7 @@ async fn commands_and_pages_need_their_rights_and_a_revocation_reaches_open_conn
     }
     terminal.refuses(&by("teller", "backup file"), "Error: permission denied").await;
     terminal.refuses(&by("prometheus", "get k --keyspace bank"), "permission denied").await;
-    terminal.refuses(&by("admin", "access revoke admin"), "could not administer the cluster").await;
+    terminal.refuses(&by("admin", "access revoke admin"), "would not be allowed to administer").await;
     for (name, request, status) in [
         ("nobody", "GET /health", 200),
         ("teller", "GET /metrics", 403),

@@ -198,14 +198,14 @@ async fn neither_store_replaces_a_backup_of_the_other() {
     sharded.terminal.text("put k v").await;
     sharded.terminal.text("backup ranges").await;
     crate::support::told(&dir, &["snapshot", "save", "etcd", &endpoint]);
-    sharded.terminal.refuses("backup etcd", "so it was not replaced").await;
+    sharded.terminal.refuses("backup etcd", "refusing to overwrite").await;
     assert!(
         crate::support::refused(&dir, &["snapshot", "save", "ranges", &endpoint]).contains("refusing to overwrite")
     );
     sharded.terminal.text("check ranges").await;
 
     let (data, state) = (sharded.stores[0].data_dir(), etcd.directory().join("m0/member/state/state.redb"));
-    sharded.terminal.refuses(&format!("backup {}/state", data.display()), "so it was not replaced").await;
+    sharded.terminal.refuses(&format!("backup {}/state", data.display()), "refusing to overwrite").await;
     assert!(
         crate::support::refused(&dir, &["snapshot", "save", state.to_str().unwrap(), &endpoint])
             .contains("refusing to overwrite")

@@ -66,7 +66,7 @@ async fn each_kind_of_key_is_kept_apart_and_shown_as_it_was_typed() {
     let starts: Vec<_> =
         listed["ranges"].as_array().unwrap().iter().map(|range| range["start"]["text"].as_str()).collect();
     assert_eq!(starts, [None, Some(r#"[plain] "\x01""#), Some(r#""g""#), Some(r#""p""#), Some(r#"[shop txn] "m""#)]);
-    assert!(terminal.text("locate g").await.contains("As an API version 1 raw key"));
+    assert!(terminal.text("locate g").await.contains("If this is an API version 1 raw key"));
     let (left, right) = (range_of(terminal, "g").await, range_of(terminal, "p").await);
     assert_eq!(terminal.json(&format!("merge {right}")).await, json!({ "range": right, "into": left, "done": true }));
     assert_eq!(range_of(terminal, "p").await, left);

@@ -45,8 +45,8 @@ async fn what_survives_serves_again_and_the_rest_is_named_before() {
     terminal.refuses("recover 1 2 3 9", "there is no store 9").await;
     let warning = terminal.text("recover 1,2,3").await;
     let expected = [
-        "The placement service continues",
-        "continues from the replica on store 4",
+        "The placement service is recovered",
+        "is recovered from the replica on store 4",
         "ALL KEYS from (start) to",
         "Nothing was changed",
     ];
