@@ -19,7 +19,12 @@ pub async fn measure(count: usize, time: Duration, report: &mut Report) -> Resul
     let (mut members, names) = (Members::start(None).await?, names("t", count));
     let (url, (first, last)) = (members.urls().swap_remove(0), names.split_at(count - SAMPLES.min(count / 2)));
     let empty = watch_use(&members.pids(), time).await?;
-    report.add("no tenants: processor time of a member", empty.cores / 3.0 * 100.0, "% of a core");
+    report.add(
+        "no tenants: processor time of a member",
+        "no tenants: CPU usage per member",
+        empty.cores / 3.0 * 100.0,
+        "% of a core",
+    );
     populate(&url, first).await?;
     members.until_sum("kontiki_tenants_open", 0).await?;
     report.add_times("creating a tenant", times(last, async |name| create(&url, name).await).await?);
@@ -33,8 +38,18 @@ pub async fn measure(count: usize, time: Duration, report: &mut Report) -> Resul
 
     let used = watch_use(&members.pids(), time).await?;
     let each = (used.resident_bytes - empty.resident_bytes) / 3.0 / count as f64;
-    report.add(format!("{count} dormant tenants: memory of each in a member"), each / 1024.0, "KiB");
-    report.add(format!("{count} dormant tenants: processor time of a member"), used.cores / 3.0 * 100.0, "% of a core");
+    report.add(
+        &format!("{count} dormant tenants: memory of each in a member"),
+        &format!("{count} dormant tenants: memory per tenant and member"),
+        each / 1024.0,
+        "KiB",
+    );
+    report.add(
+        &format!("{count} dormant tenants: processor time of a member"),
+        &format!("{count} dormant tenants: CPU usage per member"),
+        used.cores / 3.0 * 100.0,
+        "% of a core",
+    );
 
     while let Some(process) = members.processes.pop() {
         process.kill().await;
@@ -42,18 +57,38 @@ pub async fn measure(count: usize, time: Duration, report: &mut Report) -> Resul
     let began = Instant::now();
     members.spawn()?;
     until(PATIENCE, async || write(&connection, &names[0]).await).await?;
-    report.add("all members are killed and started: a tenant takes a write after", began.elapsed().as_secs_f64(), "s");
+    report.add(
+        "all members are killed and started: a tenant takes a write after",
+        "full cluster restart: time until the first write succeeds",
+        began.elapsed().as_secs_f64(),
+        "s",
+    );
     members.until_sum("kontiki_tenants_led", count).await?;
-    report.add("  all have a leader after", began.elapsed().as_secs_f64(), "s");
+    report.add(
+        "  all have a leader after",
+        "  time until every tenant has a leader",
+        began.elapsed().as_secs_f64(),
+        "s",
+    );
     tokio::time::sleep(time).await;
 
     let (led, began) = (led_by_last(&url).await?, Instant::now());
     members.processes.pop().expect("there are three").kill().await;
     members.until_sum("kontiki_tenants_led", count).await?;
     let what = format!("the leader of {} dormant tenants is killed", led.len());
-    report.add(format!("{what}: all have a leader after"), began.elapsed().as_secs_f64(), "s");
+    report.add(
+        &format!("{what}: all have a leader after"),
+        &format!("{what}: time until all have a leader"),
+        began.elapsed().as_secs_f64(),
+        "s",
+    );
     write_to_all(&connection, &led).await?;
-    report.add("  all have woken and taken a write after", began.elapsed().as_secs_f64(), "s");
+    report.add(
+        "  all have woken and taken a write after",
+        "  time until all have woken and accepted a write",
+        began.elapsed().as_secs_f64(),
+        "s",
+    );
 
     let began = Instant::now();
     members.spawn()?;
@@ -62,18 +97,29 @@ pub async fn measure(count: usize, time: Duration, report: &mut Report) -> Resul
         led => Err(format!("the restarted member has not regained its share of leaders (tenants led: {led})")),
     };
     until(PATIENCE, has_its_share).await?;
-    report.add("  it returns, and leads three tenths of all after", began.elapsed().as_secs_f64(), "s");
+    report.add(
+        "  it returns, and leads three tenths of all after",
+        "  after its restart: time until that member leads 30% of all tenants",
+        began.elapsed().as_secs_f64(),
+        "s",
+    );
     members.until_sum("kontiki_tenants_open", 0).await?;
 
     let led = led_by_last(&url).await?;
     write_to_all(&connection, &led).await?;
     let began = Instant::now();
     write_to_all(&connection, &led).await?;
-    report.add(format!("a write to each of {} open tenants", led.len()), began.elapsed().as_secs_f64(), "s");
+    let name = format!("a write to each of {} open tenants", led.len());
+    report.add(&name, &name, began.elapsed().as_secs_f64(), "s");
     let began = Instant::now();
     members.processes.pop().expect("there are three").kill().await;
     write_to_all(&connection, &led).await?;
-    report.add("  their leader is killed: all have taken a write after", began.elapsed().as_secs_f64(), "s");
+    report.add(
+        "  their leader is killed: all have taken a write after",
+        "  after their leader is killed: time until all have accepted a write",
+        began.elapsed().as_secs_f64(),
+        "s",
+    );
     Ok(())
 }
 

@@ -101,8 +101,23 @@ async fn measure(
     let used = watch_use(pids, time).await?;
     load.check()?;
     let events = load.events.load(Relaxed) as f64 / time.as_secs_f64();
-    report.add(format!("{what}: memory of each, in all three members"), used.resident_bytes / count / 1024.0, "KiB");
-    report.add(format!("{what}: processor time of each"), used.cores / count * 1e3, "ms/s");
-    report.add(format!("{what}: writes that each has made and seen"), events / count, "/s");
+    report.add(
+        &format!("{what}: memory of each, in all three members"),
+        &format!("{what}: memory each, summed over three members"),
+        used.resident_bytes / count / 1024.0,
+        "KiB",
+    );
+    report.add(
+        &format!("{what}: processor time of each"),
+        &format!("{what}: CPU time each"),
+        used.cores / count * 1e3,
+        "ms/s",
+    );
+    report.add(
+        &format!("{what}: writes that each has made and seen"),
+        &format!("{what}: watch events received by each"),
+        events / count,
+        "/s",
+    );
     Ok(())
 }

@@ -29,12 +29,12 @@ impl Report {
         Report { environment: Environment::look(), figures: Vec::new(), is_json }
     }
 
-    pub fn add(&mut self, name: impl Into<String>, value: f64, unit: &'static str) {
-        let name = name.into();
+    /// `name` identifies the figure in JSON and must never change. `label` describes it in the text output.
+    pub fn add(&mut self, name: &str, label: &str, value: f64, unit: &'static str) {
         if !self.is_json {
-            drop(print(format!("{name:<66} {value:>10.2} {unit}\n").as_bytes())); // the run goes on without a reader
+            drop(print(format!("{label:<72} {value:>10.2} {unit}\n").as_bytes())); // the run goes on without a reader
         }
-        self.figures.push(Figure { name, value, unit });
+        self.figures.push(Figure { name: name.to_owned(), value, unit });
     }
 
     /// Adds the median and the 99th percentile.
@@ -42,7 +42,8 @@ impl Report {
         times.sort_unstable();
         for (label, percent) in [("median", 50), ("p99", 99)] {
             let time = times.get(times.len() * percent / 100).copied().unwrap_or_default();
-            self.add(format!("{name}, {label}"), time.as_secs_f64() * 1e3, "ms");
+            let name = format!("{name}, {label}");
+            self.add(&name, &name, time.as_secs_f64() * 1e3, "ms");
         }
     }
 }
