@@ -134,10 +134,11 @@ impl Warning {
                 .to_owned(),
             Warning::ClocksDisagree { .. } => "Synchronize the clocks, for example with NTP.".to_owned(),
             Warning::Claimed { store, cluster, expected, .. } => format!(
-                "To keep cluster {cluster}: stop store {store}, move its data directory aside, run `kontiki ranges \
-                 drain {expected}` against that cluster, and start the store with --join. To keep this cluster: \
-                 either stop the other cluster's stores, or drain and remove store {expected} from the other cluster, \
-                 or give store {store} different addresses."
+                "Decide which cluster the machine of store {store} belongs to. If it belongs to cluster {cluster}, \
+                 which knows it as store {expected}: stop the store, move its data directory aside, run `kontiki \
+                 ranges drain {expected}` against cluster {cluster}, and start the store with --join. If it belongs to \
+                 its current cluster: give it different addresses, or drain and remove store {expected} from cluster \
+                 {cluster}, or stop all stores of cluster {cluster}."
             ),
             Warning::Replaced { store, .. } => format!(
                 "If the data directory of store {store} still exists, start the store with that directory. \
