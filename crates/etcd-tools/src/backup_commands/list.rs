@@ -14,7 +14,7 @@ use kontiki_etcd_recovery::plan::{Chain, ranges};
 use kontiki_etcd_recovery::repository::Backup;
 use serde_json::{Value, json};
 
-use super::source::Source;
+use super::source::{Source, mention_other_tenants};
 
 /// The flags of `backup list`.
 #[derive(Args, Debug)]
@@ -36,7 +36,7 @@ pub fn run(args: &ListArgs) -> Result<(), Failure> {
             backups.good.iter_mut().for_each(|backup| *backup = repository.measure(backup).unwrap_or(*backup));
         }
     }
-    args.source.mention_tenants(&location)?;
+    mention_other_tenants(&location);
     print_text(&match args.write_out {
         Form::Json => format!("{}\n", json!({ "clusters": found.iter().map(cluster_json).collect::<Vec<_>>() })),
         Form::Simple if found.is_empty() => format!("There are no backups in {}\n", location.address),

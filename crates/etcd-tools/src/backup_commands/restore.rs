@@ -175,7 +175,7 @@ fn restore(args: &RestoreArgs, location: &Location, member: &MemberFlags) -> Res
         );
     }
     // The restore is complete, so a failure to look for tenants must not undo it.
-    drop(mention_other_tenants(location));
+    mention_other_tenants(location);
     print_text(&text)
 }
 

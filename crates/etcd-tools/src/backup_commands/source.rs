@@ -71,23 +71,9 @@ impl Source {
         }
     }
 
-    /// The destinations of the tenants that have backups, unless a cluster was chosen.
-    pub fn tenants(&self, location: &Location) -> Result<Vec<Arc<dyn Destination>>, Failure> {
-        let destination = location.open(&location.address)?;
-        let names = if self.cluster.is_some() {
-            Vec::new()
-        } else {
-            destination.list(&tenants::directory("")).map_err(Failure::caused_by)?.directories
-        };
-        Ok(names
-            .iter()
-            .map(|name| Arc::new(Subdirectory::new(&destination, &tenants::directory(name))) as Arc<dyn Destination>)
-            .collect())
-    }
-
-    /// Says that the destination has more than a command has looked at, unless a cluster was chosen.
-    pub fn mention_tenants(&self, location: &Location) -> Result<(), Failure> {
-        if self.cluster.is_some() { Ok(()) } else { mention_other_tenants(location) }
+    /// Whether `--cluster` was given.
+    pub fn selects_cluster(&self) -> bool {
+        self.cluster.is_some()
     }
 
     /// The lineages that have a good backup, or the named one. There is at least one.
@@ -107,9 +93,21 @@ impl Source {
     }
 }
 
+/// The destinations of the tenants that have backups.
+pub fn tenant_destinations(location: &Location) -> Result<Vec<Arc<dyn Destination>>, Failure> {
+    let destination = location.open(&location.address)?;
+    let names = destination.list(&tenants::directory("")).map_err(Failure::caused_by)?.directories;
+    let open = |name: &String| -> Arc<dyn Destination> {
+        Arc::new(Subdirectory::new(&destination, &tenants::directory(name)))
+    };
+    Ok(names.iter().map(open).collect())
+}
+
 /// Says that a command has covered only the default tenant, if the destination has backups of other tenants.
-pub fn mention_other_tenants(location: &Location) -> Result<(), Failure> {
-    let listing = location.open(&location.address)?.list(&tenants::directory("")).map_err(Failure::caused_by)?;
+pub fn mention_other_tenants(location: &Location) {
+    // Credentials may be limited to one cluster's directory, and this hint is no reason to fail.
+    let Ok(destination) = location.open(&location.address) else { return };
+    let Ok(listing) = destination.list(&tenants::directory("")) else { return };
     let count = listing.directories.len();
     let destination = location.address.trim_end_matches('/');
     if count > 0 {
@@ -118,5 +116,4 @@ pub fn mention_other_tenants(location: &Location) -> Result<(), Failure> {
              found), use --from {destination}/tenants/NAME, `kontiki backup verify --all` or `kontiki tenant restore`"
         );
     }
-    Ok(())
 }

@@ -9,7 +9,7 @@ use kontiki_etcd_recovery::plan::ranges;
 use kontiki_etcd_recovery::repository::Backup;
 use kontiki_etcd_recovery::{BackupError, save, segment};
 
-use super::source::Source;
+use super::source::{Source, mention_other_tenants, tenant_destinations};
 
 /// The flags of `backup verify`.
 #[derive(Args, Debug)]
@@ -29,12 +29,12 @@ pub struct VerifyArgs {
 pub fn run(args: &VerifyArgs) -> Result<(), Failure> {
     let (mut problems, location) = (0, args.source.location()?);
     let mut lineages = args.source.with_backups(&location, args.backup.as_deref())?;
-    if args.all {
-        for destination in args.source.tenants(&location)? {
+    if args.all && !args.source.selects_cluster() {
+        for destination in tenant_destinations(&location)? {
             lineages.extend(kontiki_etcd_recovery::lineages::lineages(&destination, None).map_err(Failure::caused_by)?);
         }
     } else {
-        args.source.mention_tenants(&location)?;
+        mention_other_tenants(&location);
     }
     for found in lineages {
         let mut backups = found.named(args.backup.as_deref());

@@ -116,6 +116,10 @@ async fn a_start_with_an_empty_disk_neither_hides_nor_removes_the_backups_before
     has(&out, "WARNING: the restored lineage ends at");
     has(&out, &format!("--cluster {empty}"));
     has(&error, "only the default tenant");
+    for command in ["list", "verify"] {
+        let (_, _, error) = run(folder.directory.path(), &["backup", command, "--from", from, "--cluster", &full]);
+        has(&error, "only the default tenant");
+    }
 
     let own = Folder { directory: tempfile::tempdir().unwrap(), path: folder.path.join(&full) };
     has(&own.command("restore", &[]).unwrap(), "at revision 4 ");
