@@ -48,6 +48,14 @@ impl Roster {
         self.configuration.voters.iter().filter(is_missing).copied().map(MemberChange::AddVoter).collect()
     }
 
+    /// Whether a group that is being restored may have proposed `member` as a voter without having applied that yet. It
+    /// depends on its new voters from the proposal on. A restore whose client has gone stays unfinished for a day, so
+    /// this must be false once the voters are added.
+    fn may_be_adding(&self, applied: &Configuration, member: NodeId) -> bool {
+        let is_alone = applied.members().len() <= 1;
+        applied.is_joint() || is_alone && self.configuration.is_voter(member) && !applied.is_voter(member)
+    }
+
     /// The next change of a group's members, if one is needed. A stale roster does no harm: it only repeats a change later.
     fn next_change(&self, group: &Configuration, leaving: &BTreeSet<u64>) -> Option<MemberChange> {
         let cluster = &self.configuration;
@@ -153,12 +161,11 @@ impl Host {
     /// # Errors
     /// If that takes longer than a client would wait. It goes on nevertheless.
     pub async fn prepare_removal(&self, member: u64, is_connected: impl Fn(u64) -> bool) -> Result<(), TenantError> {
-        let removed = self.roster.borrow().removed.clone();
-        let stays = |id: &&NodeId| id.0 != member && !removed.contains(&id.0) && is_connected(id.0);
+        let roster = self.roster.borrow().clone();
+        let stays = |id: &&NodeId| id.0 != member && !roster.removed.contains(&id.0) && is_connected(id.0);
         let needs_it = |slot: &&Arc<Slot>| {
             let applied = Arc::clone(&slot.shared().replica.configuration);
-            // A restore needs its new voters as soon as it has proposed them, long before that change is applied.
-            let is_adding = self.is_restoring(slot.id) && (applied.is_joint() || !applied.is_voter(NodeId(member)));
+            let is_adding = self.is_restoring(slot.id) && roster.may_be_adding(&applied, NodeId(member));
             is_adding || 2 * applied.voters.iter().filter(stays).count() <= applied.voters.len()
         };
         let dependent = || {
@@ -194,5 +201,19 @@ impl Host {
                 }
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_restore_holds_up_a_removal_only_until_it_has_its_voters() {
+        let of = |ids: &[u64]| Configuration::of(ids.iter().copied().map(NodeId));
+        let roster = Roster { configuration: Arc::new(of(&[1, 2, 3])), removed: BTreeSet::new() };
+        assert!(roster.may_be_adding(&of(&[1]), NodeId(3)));
+        assert!(!roster.may_be_adding(&of(&[1]), NodeId(4)), "a learner of the cluster is not made a voter");
+        assert!(!roster.may_be_adding(&of(&[1, 2]), NodeId(3)), "it was demoted or left out, because it is leaving");
     }
 }
