@@ -109,7 +109,7 @@ pub enum OperationError {
     /// The response would be larger than [`ANSWER_BYTES_MAX`](crate::ANSWER_BYTES_MAX). The only error of a command
     /// that was carried out, and only the member that answers the client reports it.
     #[error(
-        "etcdserver: the response is larger than 64 MiB and cannot be returned; any writes in the request were applied"
+        "etcdserver: the answer is larger than 64 MiB and cannot be returned; any writes in the request were applied"
     )]
     AnswerTooLarge,
     /// The password is so long that bcrypt would ignore its end.

@@ -139,7 +139,7 @@ mod tests {
         (
             OperationError::AnswerTooLarge,
             Code::ResourceExhausted,
-            "etcdserver: the response is larger than 64 MiB and cannot be returned; any writes in the request were \
+            "etcdserver: the answer is larger than 64 MiB and cannot be returned; any writes in the request were \
              applied",
         ),
         (OperationError::LeaseNotFound, Code::NotFound, "etcdserver: requested lease not found"),

@@ -141,7 +141,7 @@ async fn an_answer_that_would_fill_memory_is_refused_and_the_write_stands() {
         member.put(&format!("k{number:02}"), &"v".repeat(60_000)).await;
     }
     let text =
-        "etcdserver: the response is larger than 64 MiB and cannot be returned; any writes in the request were applied";
+        "etcdserver: the answer is larger than 64 MiB and cannot be returned; any writes in the request were applied";
     let ranges = vec![op(Request::RequestRange(range("k", "l"))); 100];
     let read = member.kv().txn(success(ranges.clone())).await.unwrap_err();
     assert!(read.code() == Code::ResourceExhausted && read.message().contains("in separate requests"), "{read}");
