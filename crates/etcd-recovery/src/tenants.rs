@@ -28,6 +28,9 @@ pub use choice::{Candidate, ChoiceError, Origin, Owner, TenantBackups};
 /// How often the member goes through its tenants.
 const ROUND: Duration = Duration::from_secs(1);
 
+/// Bounds the search for a token, which the backups of release 0.1.2 lack altogether.
+const RECEIPTS_READ_MAX: usize = 3;
+
 /// The directory of a tenant at a destination.
 pub fn directory(name: &str) -> String {
     format!("tenants/{name}")
@@ -99,6 +102,12 @@ pub fn run(member: &dyn Member) {
     }
 }
 
+/// The token of the newest backup that has a readable one. A corrupt receipt must not stop the backups.
+fn newest_token(repository: &Repository, backups: &Backups) -> Option<BackupToken> {
+    let scheduled = backups.good.iter().rev().filter(|backup| backup.name.timeline.is_some());
+    scheduled.take(RECEIPTS_READ_MAX).find_map(|backup| save::token(repository, &backup.name).ok().flatten())
+}
+
 struct Tenant<'s> {
     member: &'s dyn Member,
     host: &'s Arc<Host>,
@@ -125,13 +134,9 @@ impl Tenant<'_> {
         )
     }
 
-    /// Whether the newest scheduled backup in a directory has a token that this member does not know.
-    fn is_taken(&self, repository: &Repository, backups: &Backups) -> Result<bool, BackupError> {
-        let Some(newest) = backups.good.iter().rfind(|backup| backup.name.timeline.is_some()) else { return Ok(false) };
-        if self.saved.get().is_some_and(|saved| saved.name == newest.name) {
-            return Ok(false);
-        }
-        Ok(save::token(repository, &newest.name)?.is_some_and(|token| self.tokens().is_foreign(token)))
+    /// Whether a directory whose newest backup has this token belongs to another copy of the cluster.
+    fn is_taken(&self, newest: Option<BackupToken>) -> bool {
+        newest.is_some_and(|token| !self.tokens().continues(token))
     }
 
     /// Chooses the directory for the next backup, and commits that choice together with the backup's token.
@@ -141,22 +146,26 @@ impl Tenant<'_> {
         let mut branch = self.tokens().branch;
         let repository = self.repository(branch);
         let backups = repository.backups()?;
+        let newest = newest_token(&repository, &backups);
         // After this, the member knows the token of every listed backup that this cluster has written.
         process.wait(self.host.catch_up())?.map_err(|error| BackupError::Source(Box::new(error)))?;
         if self.tokens().branch != branch {
             return Ok(None);
         }
-        let is_taken = self.is_taken(&repository, &backups)?;
+        let is_taken = self.is_taken(newest);
         if is_taken {
             branch = Branch::after(id, &Repository::branches(&self.destination(), id, id)?).number;
         } else {
             self.tidy(&repository, &backups)?;
         }
-        let token = match process.wait(self.host.issue_backup_token(id, branch))? {
+        let token = match process.wait(self.host.issue_backup_token(id, branch, newest.filter(|_| !is_taken)))? {
             Ok(token) => Some(token),
             Err(error) if is_taken => return Err(BackupError::Source(Box::new(error))),
             // Backups matter most when the members' disks are full, and the tenant directory accepts no writes then.
-            Err(_) => None,
+            Err(error) => {
+                tracing::debug!(%error, tenant = self.record.name, "cannot commit a backup token; continuing without");
+                None
+            }
         };
         let chosen = self.repository(self.tokens().branch);
         if is_taken {
@@ -204,7 +213,8 @@ impl Subject for Tenant<'_> {
         let repository = self.repository(self.tokens().branch);
         let backups = repository.backups()?;
         // Otherwise the backups of a copy would postpone this cluster's own indefinitely.
-        if self.is_taken(&repository, &backups)? {
+        let is_own = self.saved.get().is_some_and(|saved| backups.good.last().is_some_and(|it| it.name == saved.name));
+        if !is_own && self.is_taken(newest_token(&repository, &backups)) {
             return Ok(Survey::NoBackup);
         }
         let counts =
@@ -261,5 +271,32 @@ impl Subject for Tenant<'_> {
             Task::Expiry => "cannot remove a tenant's expired backups",
         };
         failure.inspect(|problem| self.member.failed(what, &format_args!("{name}: {problem}")));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use kontiki_backups::destination::Memory;
+
+    use super::*;
+    use crate::repository::SNAPSHOT;
+
+    #[test]
+    fn receipts_that_are_corrupt_or_cannot_be_read_are_passed_over() {
+        let destination: Arc<dyn Destination> = Arc::new(Memory::default());
+        let name = RepositoryName { cluster: 1, branch: Some(Branch { lineage: 1, number: 1 }) };
+        let repository = Repository::new(&destination, name);
+        for (number, receipt) in [(1, r#"{"token":{"serial":1,"nonce":7}}"#), (2, "corrupt"), (3, "{}")] {
+            let timeline = Some(Timeline { founder: 1, random: 0 });
+            let backup = BackupName { number, time: 0, revision: 1, member: 1, timeline };
+            for extension in [SNAPSHOT, RECEIPT] {
+                destination.write(&repository.backup_path(&backup, extension), receipt.as_bytes()).unwrap();
+            }
+        }
+        let backups = repository.backups().unwrap();
+        destination.remove(&repository.backup_path(&backups.good[2].name, RECEIPT)).unwrap();
+        assert_eq!(newest_token(&repository, &backups), Some(BackupToken { serial: 1, nonce: 7 }));
     }
 }

@@ -25,11 +25,14 @@ pub struct BackupTokens {
     pub branch: u32,
     /// The most recent tokens, oldest first.
     issued: Vec<BackupToken>,
+    /// The token of the newest backup when the last token was issued. It outlasts any number of failed attempts.
+    #[serde(default)]
+    base: Option<BackupToken>,
 }
 
 impl Default for BackupTokens {
     fn default() -> BackupTokens {
-        BackupTokens { branch: 1, issued: Vec::new() }
+        BackupTokens { branch: 1, issued: Vec::new(), base: None }
     }
 }
 
@@ -41,8 +44,16 @@ impl BackupTokens {
         !is_forgotten && !self.issued.contains(&token)
     }
 
-    /// Adds the token for the next backup.
-    pub(crate) fn issue(&mut self, nonce: u32) -> BackupToken {
+    /// Whether the cluster may add to a directory whose newest backup has this token. That lets it expire the backups
+    /// there, so a forgotten token is not enough.
+    #[must_use]
+    pub fn continues(&self, newest: BackupToken) -> bool {
+        self.issued.contains(&newest) || self.base == Some(newest)
+    }
+
+    /// Adds the token for the next backup, which follows the one with the token `base`.
+    pub(crate) fn issue(&mut self, nonce: u32, base: Option<BackupToken>) -> BackupToken {
+        self.base = base.or(self.base);
         let serial = self.issued.last().map_or(1, |last| last.serial.saturating_add(1));
         let token = BackupToken { serial, nonce };
         self.issued.push(token);
@@ -60,11 +71,11 @@ mod tests {
     #[test]
     fn copies_recognize_their_common_past_but_not_each_other() {
         let mut original = BackupTokens::default();
-        let common = original.issue(1);
+        let common = original.issue(1, None);
         let mut copy = original.clone();
-        let of_copy = copy.issue(2);
+        let of_copy = copy.issue(2, None);
         assert!(original.is_foreign(of_copy));
-        let of_original = original.issue(3);
+        let of_original = original.issue(3, None);
         assert!(original.is_foreign(of_copy) && copy.is_foreign(of_original));
         assert!(!original.is_foreign(common) && !copy.is_foreign(common) && !original.is_foreign(of_original));
         assert!(BackupTokens::default().is_foreign(common), "a copy from before the first backup");
@@ -73,11 +84,22 @@ mod tests {
     #[test]
     fn an_old_backup_stays_the_clusters_own_after_its_token_is_forgotten() {
         let mut tokens = BackupTokens::default();
-        let first = tokens.issue(7);
+        let first = tokens.issue(7, None);
         for nonce in 0..100 {
-            tokens.issue(nonce);
+            tokens.issue(nonce, None);
         }
         assert_eq!(tokens.issued.len(), REMEMBERED);
         assert!(!tokens.is_foreign(first));
+        assert!(!tokens.continues(first), "a copy that is far behind could have issued it");
+    }
+
+    #[test]
+    fn failed_attempts_do_not_make_the_newest_backup_look_foreign() {
+        let mut tokens = BackupTokens::default();
+        let newest = tokens.issue(7, None);
+        for nonce in 0..100 {
+            tokens.issue(nonce, Some(newest));
+        }
+        assert!(tokens.continues(newest));
     }
 }

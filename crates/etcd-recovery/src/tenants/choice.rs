@@ -21,7 +21,8 @@ use crate::save;
 #[derive(Clone, Debug)]
 pub struct Owner {
     pub id: u64,
-    pub tokens: BackupTokens,
+    /// `None` if the member that was asked runs release 0.1.2.
+    pub tokens: Option<BackupTokens>,
 }
 
 /// Whose data a backup holds.
@@ -182,7 +183,8 @@ impl TenantBackups {
             return Ok(if self.has_branches(tenant) { Origin::Diverged } else { Origin::Predecessor });
         }
         let is_foreign = if writes_to(owner, &directory.repository) {
-            save::token(&directory.repository, &backup.name)?.is_some_and(|token| owner.tokens.is_foreign(token))
+            let token = save::token(&directory.repository, &backup.name)?;
+            token.zip(owner.tokens.as_ref()).is_some_and(|(token, tokens)| tokens.is_foreign(token))
         } else {
             directory.is_scheduled()
         };
@@ -200,7 +202,7 @@ impl TenantBackups {
         if found.windows(2).any(|pair| lineage(tenant(&pair[0])) != lineage(tenant(&pair[1]))) {
             return None;
         }
-        // After a forced recovery, the operator may well want the newer backup, which has writes that the cluster lost.
+        // The directory has a newer backup, and the tenant has not moved to another one yet.
         let is_contested = |candidate: &Candidate| {
             candidate.origin == Origin::Diverged && owner.is_some_and(|owner| writes_to(owner, &candidate.repository))
         };
@@ -209,7 +211,13 @@ impl TenantBackups {
         }
         // After a restore was undone, the newest backup of all is of the tenant that the operator has rejected.
         if let Some(current) = found.iter().rposition(|candidate| candidate.origin == Origin::Current) {
-            return Some(current);
+            // After a forced recovery, the operator may well want the backup with the writes that the cluster has lost.
+            let has_more = |other: &Candidate| {
+                other.origin == Origin::Diverged
+                    && tenant(other) == tenant(&found[current])
+                    && other.backup.name.revision > found[current].backup.name.revision
+            };
+            return (!found.iter().any(has_more)).then_some(current);
         }
         if found.iter().any(|candidate| candidate.origin == Origin::Diverged || self.has_branches(tenant(candidate))) {
             return None;
@@ -221,7 +229,8 @@ impl TenantBackups {
 /// Whether this is the directory of the owner's scheduled backups.
 fn writes_to(owner: &Owner, repository: &Repository) -> bool {
     let name = repository.name;
-    name.cluster == owner.id && name.branch.is_some_and(|branch| branch.number == owner.tokens.branch)
+    let own = owner.tokens.as_ref().map_or(1, |tokens| tokens.branch);
+    name.cluster == owner.id && name.branch.is_some_and(|branch| branch.number == own)
 }
 
 #[cfg(test)]

@@ -7,8 +7,10 @@ use kontiki_cli::Failure;
 use kontiki_cli::spool::SpoolFile;
 use kontiki_etcd_recovery::repository::{Backup, Repository, SNAPSHOT};
 use kontiki_etcd_recovery::save;
-use kontiki_etcd_recovery::tenants::{Owner, TenantBackups};
+use kontiki_etcd_recovery::tenants::{ChoiceError, Owner, TenantBackups};
 use serde_json::Value;
+
+const EARLIER_BACKUP: &str = "To restore an earlier backup, use --backup NUMBER";
 
 /// The backup that `chosen` names, or the newest. `served` describes the tenant that has the name now.
 pub fn choose(
@@ -21,13 +23,15 @@ pub fn choose(
             eprintln!("WARNING: {file} is part of a newer backup that is incomplete or still in progress");
         }
     }
-    backups.choose(served.and_then(owner).as_ref(), chosen).map_err(Failure::caused_by)
+    backups.choose(served.and_then(owner).as_ref(), chosen).map_err(|error| {
+        let advice = matches!(error, ChoiceError::Backup(_)).then(|| EARLIER_BACKUP.to_owned());
+        Failure::caused_by(error).advising(advice)
+    })
 }
 
 fn owner(tenant: &Value) -> Option<Owner> {
     let id = u64::from_str_radix(tenant["id"].as_str()?, 16).ok()?;
-    // Release 0.1.2 issues no tokens.
-    let tokens = serde_json::from_value(tenant["backup_tokens"].clone()).unwrap_or_default();
+    let tokens = serde_json::from_value(tenant["backup_tokens"].clone()).ok();
     Some(Owner { id, tokens })
 }
 
@@ -37,7 +41,7 @@ pub fn with_file<T>(
     backup: &Backup,
     read: impl FnOnce(&Path) -> Result<T, Failure>,
 ) -> Result<T, Failure> {
-    let advice = || Some("To restore an earlier backup, use --backup NUMBER".to_owned());
+    let advice = || Some(EARLIER_BACKUP.to_owned());
     save::verify(repository, backup).map_err(|problem| Failure::caused_by(problem).advising(advice()))?;
     let path = repository.backup_path(&backup.name, SNAPSHOT);
     if let Some(local) = repository.destination.local(&path) {

@@ -1,5 +1,6 @@
 //! A copy of a cluster's data directory that keeps the original's backup destination.
 
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::Site;
@@ -9,6 +10,20 @@ use crate::support::{refused, run, until};
 fn restored_value(site: &Site, destination: &str) -> Option<String> {
     let restore = format!("tenant restore trial --replace --keep 0s --from {destination} --of shop");
     run(site.cluster.directory(), &site.words(&restore)).0.success().then(|| site.get("trial", "key"))
+}
+
+/// The snapshots and receipts of the tenant, in all its directories.
+fn files(destination: &Path) -> Vec<PathBuf> {
+    let entries = |path: &Path| std::fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path());
+    let directories = entries(&destination.join("tenants/shop"));
+    directories.flat_map(|directory| entries(&directory.join("backups"))).collect()
+}
+
+/// Whether a complete backup of the tenant has this value.
+fn has_backup_with(destination: &Path, value: &str) -> bool {
+    let has_value = |bytes: Vec<u8>| bytes.windows(value.len()).any(|window| window == value.as_bytes());
+    let is_complete = |file: &&PathBuf| file.with_extension("ok").exists();
+    files(destination).iter().filter(is_complete).any(|file| std::fs::read(file).is_ok_and(has_value))
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -29,13 +44,16 @@ async fn a_copy_neither_expires_nor_replaces_the_backups_of_the_originals_tenant
     copy.cluster.add_flag(0, "--force-new-cluster".to_owned());
     copy.cluster.start_all().await;
     original.cluster.start_all().await;
-    original.insists("ctl --tenant shop put key production");
+    // A restore also refuses to choose while the other cluster's backup has a higher revision.
+    for _ in 0..10 {
+        original.insists("ctl --tenant shop put key production");
+    }
 
     // The original's tenant stays idle, while the copy writes more backups than the retention policy keeps.
     for round in 0..4 {
         let value = format!("test{round}");
         copy.insists(&format!("ctl --tenant shop put key {value}"));
-        until("the copy has a backup of its own", || restored_value(&copy, destination).as_ref() == Some(&value));
+        until("the copy has a backup of its own", || has_backup_with(directory.path(), &value));
         let restored = restored_value(&original, destination);
         assert!(!restored.as_ref().is_some_and(|value| value.starts_with("test")), "{restored:?}");
     }

@@ -102,7 +102,7 @@ pub async fn fetch(
 }
 
 fn owner(member: &Host, tenant: &Record) -> Owner {
-    Owner { id: tenant.id, tokens: member.backup_tokens(tenant.id) }
+    Owner { id: tenant.id, tokens: Some(member.backup_tokens(tenant.id)) }
 }
 
 /// The newest backup that a restore would take or offer as the tenant's own.

@@ -18,13 +18,17 @@ impl Shop {
         Shop(Arc::new(Memory::default()))
     }
 
-    /// Adds a backup whose number is also its time and its serial. Without a nonce, it is a manual backup.
     fn add(&self, branch: u32, number: u32, nonce: Option<u32>) {
+        self.add_at(5, branch, number, nonce);
+    }
+
+    /// Adds a backup whose number is also its time and its serial. Without a nonce, it is a manual backup.
+    fn add_at(&self, revision: i64, branch: u32, number: u32, nonce: Option<u32>) {
         let destination: Arc<dyn Destination> = Arc::new(Subdirectory::new(&self.0, "tenants/shop"));
         let name = RepositoryName { cluster: TENANT, branch: Some(Branch { lineage: TENANT, number: branch }) };
         let repository = Repository::new(&destination, name);
         let timeline = nonce.map(|_| Timeline { founder: TENANT, random: 0 });
-        let backup = BackupName { number, time: number.into(), revision: 5, member: 1, timeline };
+        let backup = BackupName { number, time: number.into(), revision, member: 1, timeline };
         let receipt = json!({ "token": nonce.map(|nonce| json!({ "serial": number, "nonce": nonce })) }).to_string();
         for extension in [SNAPSHOT, RECEIPT] {
             destination.write(&repository.backup_path(&backup, extension), receipt.as_bytes()).unwrap();
@@ -79,4 +83,21 @@ fn only_a_running_cluster_knows_which_branch_is_its_own() {
     shop.add(2, 2, Some(OWN_NONCE));
     assert_eq!(shop.choose(Some(&owner(2, 2)), None), Ok(2));
     assert_eq!(shop.choose(None, None), Err(vec![(2, Origin::Lineage(7)), (3, Origin::Lineage(7))]));
+}
+
+#[test]
+fn a_backup_with_writes_that_a_forced_recovery_has_lost_is_offered() {
+    let shop = Shop::new();
+    shop.add_at(9, 1, 1, Some(COPY_NONCE));
+    shop.add_at(8, 2, 2, Some(OWN_NONCE));
+    assert_eq!(shop.choose(Some(&owner(2, 2)), None), Err(vec![(1, Origin::Diverged), (2, Origin::Current)]));
+    shop.add_at(9, 2, 3, Some(OWN_NONCE));
+    assert_eq!(shop.choose(Some(&owner(2, 3)), None), Ok(3));
+}
+
+#[test]
+fn a_member_that_knows_no_tokens_rejects_none() {
+    let shop = Shop::new();
+    shop.add(1, 1, Some(OWN_NONCE));
+    assert_eq!(shop.choose(Some(&Owner { id: TENANT, tokens: None }), None), Ok(1));
 }
