@@ -10,6 +10,7 @@ use super::messages::{HISTORY_CONFLICT, MemberError};
 use super::names::Names;
 use super::observation::{alone, observation, sentence};
 use super::report::{Finding, Report, Role, Row, Subject};
+use super::tenants::{self, Moving};
 use super::trouble::{Cause, Trouble, advice};
 
 /// Number of log entries that a member may be behind without a message, because the members do not respond at the same
@@ -52,6 +53,7 @@ pub fn judge(facts: &Facts) -> Report {
     versions(&rows, &mut findings);
     lagging(&rows, leader, &mut findings);
     own_words(&rows, &answered, &mut findings);
+    findings.extend(tenants::finding(answered.values().copied()));
     unheard(&rows, &answered, facts, &mut findings);
     links(&rows, &answered, facts, &mut findings);
     space(&rows, &answered, &mut findings);
@@ -521,6 +523,7 @@ fn own_words(rows: &[Row], answered: &BTreeMap<u64, &StatusResponse>, findings: 
             let finding = match MemberError::read(error) {
                 // There are separate and more detailed findings for these.
                 MemberError::NoLeader | MemberError::Alarm => continue,
+                MemberError::Tenants(_) if Moving::read(error).is_some() => continue,
                 MemberError::HistoryConflict(text) => split_brain(&row.name, text),
                 MemberError::PeerTls(text) => {
                     Finding::problem("member-error", format!("{} reports: {text}", row.name), PEER_CERTIFICATES)

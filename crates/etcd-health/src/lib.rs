@@ -12,4 +12,5 @@ pub mod messages;
 pub mod names;
 mod observation;
 pub mod report;
+pub mod tenants;
 pub mod trouble;

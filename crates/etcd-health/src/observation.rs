@@ -7,6 +7,7 @@ use kontiki_health::{Condition, Group, Observation};
 use super::facts::Facts;
 use super::messages::MemberError;
 use super::report::{Finding, Weight};
+use super::tenants;
 use super::trouble::{Cause, Trouble};
 
 fn recovery() -> String {
@@ -38,7 +39,9 @@ pub fn observation(members: &[Sighting<'_>], is_listed: bool, facts: &Facts, fin
     };
     let group = Group {
         voters: (0..members.len()).filter(|place| !members[*place].0.is_learner).collect(),
-        is_vital: true,
+        removed_voters: 0,
+        // The other tenants do not need the default tenant's quorum.
+        is_vital: false,
         is_confirmed: facts
             .quorum
             .as_ref()
@@ -58,12 +61,33 @@ pub fn observation(members: &[Sighting<'_>], is_listed: bool, facts: &Facts, fin
         action: "Free up space on that disk.".to_owned(),
     });
     let place = |id| members.iter().position(|(member, _)| member.id == id);
+    // A member that has lost touch with the cluster may have missed the end of a membership change.
+    let informed: Vec<&StatusResponse> = members
+        .iter()
+        .filter(|(member, _)| !facts.unheard.contains(&member.id))
+        .filter_map(|(_, status)| status.ok())
+        .filter(|status| status.leader != 0)
+        .collect();
+    let tenant_group = |ids: Vec<u64>| {
+        let voters: Vec<usize> = ids.iter().copied().filter_map(place).collect();
+        Group { removed_voters: ids.len() - voters.len(), voters, is_vital: false, is_confirmed: None }
+    };
+    let tenant_groups = tenants::moving(informed.iter().copied()).into_keys().map(tenant_group);
+    // With fewer reports, the leader could be a member that was not asked.
+    let are_leaderless = is_listed
+        && informed.iter().all(|status| tenants::has_leaderless(status))
+        && 2 * informed.iter().filter(|status| !status.is_learner).count() > group.voters.len();
+    let leaderless = are_leaderless.then(|| kontiki_health::Trouble {
+        stops_writes: true,
+        what: "Some tenants have no leader.".to_owned(),
+        action: "Check the members' logs, and run `kontiki tenant list`.".to_owned(),
+    });
     let problems = findings.iter().filter(|finding| finding.weight == Weight::Problem);
     Observation {
         members: members.iter().map(member).collect(),
-        groups: is_listed.then_some(group).into_iter().collect(),
+        groups: if is_listed { std::iter::once(group).chain(tenant_groups).collect() } else { Vec::new() },
         broken_links: facts.broken_links.iter().filter_map(|(from, to)| place(*from).zip(place(*to))).collect(),
-        troubles: refusal.into_iter().chain(problems.map(trouble)).collect(),
+        troubles: refusal.into_iter().chain(leaderless).chain(problems.map(trouble)).collect(),
         recovery: recovery(),
         ..Observation::default()
     }
@@ -81,7 +105,7 @@ pub fn alone(endpoint: &str) -> Observation {
     let members = [(endpoint, Condition::CutOff), ("the other members", Condition::Silent)];
     Observation {
         members: members.map(|(name, condition)| kontiki_health::Member { name: name.to_owned(), condition }).into(),
-        groups: vec![Group { voters: vec![0, 1], is_vital: true, is_confirmed: Some(false) }],
+        groups: vec![Group { voters: vec![0, 1], removed_voters: 0, is_vital: true, is_confirmed: Some(false) }],
         recovery: recovery(),
         ..Observation::default()
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crate::observation::Condition::{self, Abandoned, CutOff, DiskFull, DiskHangs, Hidden, Silent, Unchecked, Works};
 use crate::observation::{Group, Observation};
+use crate::runbooks::Product;
 
 /// An older observation says nothing about the present.
 const AGE_MAX: Duration = Duration::from_secs(10);
@@ -112,6 +113,7 @@ pub fn judge(seen: &Observation) -> ClusterHealth {
         let consequence = match is_total {
             _ if has_reserve => "Too many disks are full: writes are being rejected, or will be shortly.",
             true => "Writes have stopped.",
+            false if seen.product == Product::Etcd => "Writes to some tenants have stopped.",
             false => "Writes to some keys have stopped.",
         };
         return health(State::Down, consequence, seen.revival(group), None);
@@ -171,7 +173,7 @@ fn healthy(spare: Option<usize>, noun: &str) -> String {
 }
 
 fn quorum(group: &Group) -> usize {
-    group.voters.len() / 2 + 1
+    (group.voters.len() + group.removed_voters) / 2 + 1
 }
 
 impl Observation {
@@ -231,6 +233,9 @@ impl Observation {
         let absent = self.among(&group.voters, &[Silent, Abandoned, Hidden, Unchecked]);
         let hanging = self.among(&group.voters, &[DiskHangs, DiskFull]);
         let (needed, answering) = (quorum(group), group.voters.len() - absent.len());
+        if needed > group.voters.len() {
+            return (format!("Too many of the voters have been removed: {}.", self.recovery), None);
+        }
         if answering >= needed {
             // Enough members run. Either their disks or their connections keep them from being a majority.
             let running = self.among(&group.voters, &[Works, CutOff, DiskHangs, DiskFull]);

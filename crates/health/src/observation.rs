@@ -58,6 +58,8 @@ pub enum Condition {
 pub struct Group {
     /// Their places in [`Observation::members`].
     pub voters: Vec<usize>,
+    /// Further voters that are no longer in the cluster. They still count for the size of the quorum.
+    pub removed_voters: usize,
     /// True if all writes need this group, and not only those to some keys.
     pub is_vital: bool,
     /// Whether a majority has confirmed a read, if that was tried.

@@ -109,6 +109,7 @@ pub mod etcd {
         ("tenant-backup-failing", "docs/etcd/runbooks/backup-failing.md"),
         ("tenant-full", "docs/etcd/tenants.md"),
         ("tenant-limited", "docs/etcd/tenants.md"),
+        ("tenants-moving", "docs/etcd/tenants/maintain.md"),
         ("two-histories", "docs/etcd/runbooks/split-brain.md"),
         ("unreachable", "docs/etcd/runbooks/member-down.md"),
         ("unsafe-mount-option", "docs/etcd/hardware.md"),

@@ -8,7 +8,12 @@ fn one_group(conditions: &[Condition], is_confirmed: Option<bool>) -> Observatio
         |(number, condition): (usize, &Condition)| Member { name: format!("m{number}"), condition: *condition };
     Observation {
         members: (1..).zip(conditions).map(member).collect(),
-        groups: vec![Group { voters: (0..conditions.len()).collect(), is_vital: true, is_confirmed }],
+        groups: vec![Group {
+            voters: (0..conditions.len()).collect(),
+            removed_voters: 0,
+            is_vital: true,
+            is_confirmed,
+        }],
         recovery: "follow the runbook".to_owned(),
         ..Observation::default()
     }
@@ -65,7 +70,8 @@ fn an_old_observation_is_not_the_present() {
 #[test]
 fn a_group_that_not_all_writes_need_stops_only_its_keys() {
     let mut seen = one_group(&[Works, Works, Works, Silent, Silent], Some(true));
-    let range = |voters: [usize; 3]| Group { voters: voters.into(), is_vital: false, is_confirmed: None };
+    let range =
+        |voters: [usize; 3]| Group { voters: voters.into(), removed_voters: 0, is_vital: false, is_confirmed: None };
     seen.groups.extend([range([0, 1, 2]), range([0, 3, 4])]);
     assert!(judge(&seen).to_string().starts_with("Writes to some keys have stopped. Start m4 or m5."));
 }

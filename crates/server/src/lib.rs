@@ -33,6 +33,7 @@ mod share;
 mod shared;
 mod tenant_names;
 mod tenant_ports;
+mod tenant_status;
 mod traces;
 mod traffic;
 mod web;

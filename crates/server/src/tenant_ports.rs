@@ -61,10 +61,11 @@ impl Ports {
         let host = tenants.until_running().await;
         while let Err(error) = host.announce_ports(self.range.clone()).await {
             tracing::debug!(%error, "cannot publish this member's --tenant-ports range to the cluster; retrying");
-            server.tenant_troubles.send_replace(troubles(&host, &mut 0)); // the directory may be damaged
+            update_status(&server, &host); // the directory may be damaged
             tokio::time::sleep(AGAIN / 10).await;
         }
-        let (mut changes, mut next_look, mut leaderless) = (host.changes(), tokio::time::Instant::now(), 0);
+        let mut changes = host.changes();
+        let mut next_look = tokio::time::Instant::now();
         let (mut listening, mut failed) = (BTreeMap::<(u16, u64), Serving>::new(), BTreeMap::<u64, String>::new());
         loop {
             changes.borrow_and_update();
@@ -109,7 +110,7 @@ impl Ports {
             failed = failing;
             if tokio::time::Instant::now() >= next_look {
                 let began = tokio::time::Instant::now();
-                server.tenant_troubles.send_replace(troubles(&host, &mut leaderless));
+                update_status(&server, &host);
                 // Many dormant tenants must not keep the member busy.
                 next_look = began + (1_000 * began.elapsed()).clamp(AGAIN, 5 * AGAIN);
             }
@@ -118,16 +119,7 @@ impl Ports {
     }
 }
 
-/// `leaderless` has the number of tenants without a leader at the last look. A short election is no trouble.
-fn troubles(host: &Host, leaderless: &mut u64) -> Vec<String> {
-    let (figures, directory) = (host.figures(), host.directory_replica().trouble);
-    let leaderless = std::mem::replace(leaderless, figures.leaderless).min(figures.leaderless);
-    let has_quorum = host.directory_replica().leader.is_some();
-    let all = [
-        directory.map(|why| format!("cannot read the tenant directory: {why}")),
-        (figures.troubled > 0).then(|| format!("cannot serve {} of the tenants", figures.troubled)),
-        (leaderless > figures.troubled && has_quorum)
-            .then(|| format!("sees no leader for {leaderless} of the tenants")),
-    ];
-    all.into_iter().flatten().map(|trouble| format!("{}{trouble}", kontiki_etcd_health::messages::TENANTS)).collect()
+fn update_status(server: &Server, host: &Host) {
+    let next = server.tenant_status.borrow().next(host);
+    server.tenant_status.send_replace(next);
 }

@@ -52,6 +52,7 @@ pub const KINDS: &[(&str, Severity)] = &[
     ("backup-failing", Warning),
     ("backup-behind", Warning),
     ("tenant-backup-failing", Warning),
+    ("tenants-moving", Warning),
     ("peer-link-down", Warning),
     ("slow-disk", Warning),
     ("slow-network", Warning),

@@ -262,3 +262,36 @@ fn with_full_disks_no_line_says_that_writes_are_accepted() {
     let text = screen::draw(&judge(&facts(vec![answer(1, |_| ()), answer(2, full), answer(3, full)])), false);
     assert!(text.contains("Free up disk space on m2 and m3") && !text.contains("is accepting writes"), "{text}");
 }
+
+/// Members 1 and 2 report tenants with these voters. Member 3 is new, and has none of their data yet.
+fn with_tenant_voters(voters: &[u64]) -> Facts {
+    let error = kontiki_etcd_health::tenants::Moving { groups: 5, voters: voters.to_vec() }.to_string();
+    let reporting = |id| answer(id, |status| status.errors.push(error.clone()));
+    facts(vec![reporting(1), reporting(2), answer(3, |_| ())])
+}
+
+#[test]
+fn the_cluster_tolerates_only_as_many_failures_as_its_most_vulnerable_tenant() {
+    // Member 9 has been removed.
+    for voters in [&[1, 2][..], &[1, 2, 9]] {
+        let mut facts = with_tenant_voters(voters);
+        let report = judge(&facts);
+        assert_eq!((report.verdict.state.word(), report.spare), ("degraded", Some(0)));
+        assert_eq!(problems(&report).len(), 1, "one finding for both members");
+
+        facts.answers[1] = gone(2);
+        let report = judge(&facts);
+        assert_eq!(report.verdict.consequence, "Writes to some tenants have stopped.");
+        assert!(report.verdict.action.starts_with("Start m2."), "{}", report.verdict.action);
+        assert_eq!((report.verdict.state.word(), report.writable), ("down", Some(false)));
+    }
+}
+
+#[test]
+fn tenants_are_down_only_if_no_member_sees_their_leader() {
+    let error = kontiki_etcd_health::tenants::leaderless_error(2);
+    let mut facts = facts((1..=3).map(|id| answer(id, |status| status.errors.push(error.clone()))).collect());
+    assert_eq!(judge(&facts).verdict.state.word(), "down");
+    facts.answers[0] = answer(1, |_| ());
+    assert_eq!(judge(&facts).verdict.state.word(), "degraded");
+}

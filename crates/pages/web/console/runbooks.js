@@ -17,6 +17,7 @@ export const RUNBOOKS = {
   "peer-link-down": "docs/etcd/runbooks/member-down.md",
   "quorum-at-risk": "docs/etcd/runbooks/member-down.md",
   "quota-nearly-full": "docs/etcd/runbooks/disk-full.md",
+  "tenants-moving": "docs/etcd/tenants/maintain.md",
   "two-histories": "docs/etcd/runbooks/split-brain.md",
   "unreachable": "docs/etcd/runbooks/member-down.md",
   "versions-differ": "docs/etcd/upgrade.md",

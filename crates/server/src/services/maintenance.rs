@@ -16,6 +16,8 @@ pub(crate) fn status(server: &Server) -> rpc::StatusResponse {
     let status = server.store.status();
     let versions = &server.settings.versions;
     let downgrade = server.store.downgrade_target().map(|target| format!("{target}.0"));
+    let of_tenants =
+        if server.tenant.is_none() { server.tenant_status.borrow().errors(&server.store) } else { Vec::new() };
     rpc::StatusResponse {
         header: Some(server.current_header()),
         version: versions.server.clone(),
@@ -24,7 +26,7 @@ pub(crate) fn status(server: &Server) -> rpc::StatusResponse {
         raft_index: status.raft_index,
         raft_term: status.term,
         raft_applied_index: status.applied_index,
-        errors: [status.errors, server.refusals.borrow().clone(), server.tenant_troubles.borrow().clone()].concat(),
+        errors: [status.errors, server.refusals.borrow().clone(), of_tenants].concat(),
         db_size_in_use: status.db_size_in_use,
         is_learner: status.is_learner,
         storage_version: downgrade.clone().unwrap_or_else(|| versions.storage.clone()),

@@ -23,6 +23,7 @@ use crate::methods::{METHODS, Method, MethodInfo};
 use crate::metrics::Metrics;
 use crate::options::{Console, Feature, Versions};
 use crate::origins::Origins;
+use crate::tenant_status::TenantStatus;
 use crate::traces::Traces;
 use crate::traffic::Traffic;
 
@@ -47,8 +48,8 @@ pub(crate) struct Server {
     pub(crate) facts: Arc<tokio::sync::Mutex<Option<(Instant, Facts)>>>,
     /// Why new connections to other members fail in their TLS.
     pub(crate) refusals: watch::Sender<Vec<String>>,
-    /// What is wrong with the tenants at this member.
-    pub(crate) tenant_troubles: watch::Sender<Vec<String>>,
+    /// What is wrong with the tenants at this member. Only the default tenant's clients may see it.
+    pub(crate) tenant_status: watch::Sender<TenantStatus>,
     /// None for the default tenant.
     pub(crate) tenant: Option<Arc<tenant::Scope>>,
     /// Figures for the plots of the console.
@@ -161,7 +162,7 @@ impl Server {
             traffic: Arc::default(),
             facts: Arc::default(),
             refusals: watch::Sender::default(),
-            tenant_troubles: watch::Sender::default(),
+            tenant_status: watch::Sender::default(),
             tenant: None,
             #[cfg(feature = "console")]
             timeline: Arc::default(),

@@ -78,7 +78,6 @@ impl Server {
             traffic: Arc::clone(&own.traffic),
             websockets: Arc::clone(&own.websockets),
             refusals: own.remarks.clone(),
-            tenant_troubles: own.remarks.clone(),
             leadership: store.leadership(),
             cluster_id: tenant.record.id,
             tenant: Some(Arc::new(Scope {

@@ -11,6 +11,7 @@ use super::responses::{get_expected, json, not_found, text};
 use crate::errors;
 use crate::metrics::Check;
 use crate::shared::Server;
+use crate::tenant_status::is_needed_by_tenants;
 
 /// Time between two looks at the other members, while `/prestop` waits.
 const PRESTOP_POLL: Duration = Duration::from_millis(200);
@@ -18,18 +19,19 @@ const PRESTOP_POLL: Duration = Duration::from_millis(200);
 /// deleted pass the check before the first one stops.
 const PRESTOP_DELAY: Duration = Duration::from_secs(3);
 
-/// `/prestop` responds when this member can stop without costing the cluster its quorum. It changes nothing.
+/// `/prestop` responds when this member can stop without costing any tenant its quorum. It changes nothing.
 pub(crate) async fn prestop(server: &Server, method: &Method) -> Response<Body> {
     if method != Method::GET {
         return get_expected();
     }
-    if server.store.is_needed_for_quorum() {
+    let is_needed = || server.store.is_needed_for_quorum() || is_needed_by_tenants(&server.store);
+    if is_needed() {
         tracing::warn!(
-            "/prestop is waiting: another member is down, so stopping this member would cause the cluster to lose \
-             quorum"
+            "/prestop is waiting: stopping this member would cause the cluster or some of its tenants to lose \
+             quorum, because another member is down or is still receiving their data"
         );
     }
-    while server.store.is_needed_for_quorum() {
+    while is_needed() {
         tokio::time::sleep(PRESTOP_POLL).await;
     }
     tokio::time::sleep(PRESTOP_DELAY).await;

@@ -195,9 +195,11 @@ fn conclude(
     let places =
         |voters: &[StoreId]| (0..stores.len()).filter(|place| voters.contains(&stores[*place].info.id)).collect();
     let voters: BTreeSet<&[StoreId]> = ranges.iter().map(|range| &range.descriptor.voters[..]).collect();
-    let mut groups = vec![Group { voters: places(placement), is_vital: true, is_confirmed: Some(is_confirmed) }];
+    let mut groups =
+        vec![Group { voters: places(placement), removed_voters: 0, is_vital: true, is_confirmed: Some(is_confirmed) }];
     groups.extend(voters.into_iter().map(|voters| Group {
         voters: places(voters),
+        removed_voters: 0,
         is_vital: false,
         is_confirmed: None,
     }));

@@ -140,6 +140,15 @@ impl Store {
             || checks::completes_quorum(&members, id, |other| self.is_connected(other))
     }
 
+    /// Whether a Raft group with these voters has a quorum now, but would lose it if this member stopped.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_needed_by(&self, voters: &[u64]) -> bool {
+        let own = self.0.identity.member_id;
+        let connected_others = voters.iter().filter(|id| **id != own && self.is_connected(**id)).count();
+        voters.contains(&own) && connected_others == voters.len() / 2
+    }
+
     /// Everything that this member knows about the members.
     pub(crate) fn member_list(&self) -> Result<MemberList, StoreError> {
         let configuration = self.0.link.configuration.borrow().clone();

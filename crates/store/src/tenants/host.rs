@@ -123,6 +123,8 @@ pub struct Figures {
     pub full: u64,
     /// and whose voters are not the cluster's yet.
     pub moving: u64,
+    /// For each set of voters, the number of groups that have it: those of the served tenants, and the directory's.
+    pub voter_sets: BTreeMap<Vec<u64>, u64>,
     /// The size of all states.
     pub bytes: u64,
     /// The size of their log.
@@ -133,6 +135,18 @@ pub struct Figures {
     pub memory_bytes_max: u64,
     /// Calls since the start.
     pub requests: u64,
+}
+
+impl Figures {
+    /// A replica without a state knows no voters, and is left out.
+    fn count_voters(&mut self, voters: &[NodeId]) {
+        let ids = || voters.iter().map(|id| id.0);
+        // There are only a few different sets, and this avoids an allocation for each tenant.
+        match self.voter_sets.iter_mut().find(|(set, _)| set.iter().copied().eq(ids())) {
+            Some((_, groups)) => *groups += 1,
+            None => self.voter_sets.extend((!voters.is_empty()).then(|| (ids().collect(), 1))),
+        }
+    }
 }
 
 /// A tenant that is open. It stays so for as long as this or a clone of its store exists.
@@ -487,12 +501,14 @@ impl Host {
             requests: self.requests.load(Relaxed),
             ..Figures::default()
         };
+        figures.count_voters(&self.directory_replica().configuration.voters);
         for record in self.records() {
             let replica = self.replica(record.id);
             figures.bytes += replica.bytes;
             figures.deleted += u64::from(matches!(record.state, State::Deleted { .. }));
             if record.state == State::Serving {
                 let has_state = !replica.configuration.voters.is_empty();
+                figures.count_voters(&replica.configuration.voters);
                 figures.serving += 1;
                 figures.full += u64::from(replica.is_full);
                 figures.open += u64::from(replica.is_open);

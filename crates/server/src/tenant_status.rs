@@ -1,0 +1,69 @@
+//! What a member's status says about the other tenants.
+
+use std::collections::BTreeMap;
+
+use kontiki_etcd_health::messages::TENANTS;
+use kontiki_etcd_health::tenants::{Moving, leaderless_error};
+use kontiki_store::Store;
+use kontiki_store::tenants::Host;
+
+/// The result of the last look at all tenants. A look takes too long to repeat it for each request.
+#[derive(Debug, Default)]
+pub(crate) struct TenantStatus {
+    troubles: Vec<String>,
+    /// The number of tenants without a leader.
+    leaderless: u64,
+    voter_sets: BTreeMap<Vec<u64>, u64>,
+}
+
+impl TenantStatus {
+    /// Looks at the tenants again.
+    pub fn next(&self, host: &Host) -> TenantStatus {
+        let figures = host.figures();
+        let directory = host.directory_replica();
+        let mut troubles = Vec::new();
+        if let Some(why) = directory.trouble {
+            troubles.push(format!("{TENANTS}cannot read the tenant directory: {why}"));
+        }
+        if figures.troubled > 0 {
+            troubles.push(format!("{TENANTS}cannot serve {} of the tenants", figures.troubled));
+        }
+        // A short election is no trouble, so a tenant must lack a leader at two looks in a row.
+        let leaderless = self.leaderless.min(figures.leaderless);
+        if leaderless > figures.troubled && directory.leader.is_some() {
+            troubles.push(leaderless_error(leaderless));
+        }
+        TenantStatus { troubles, leaderless: figures.leaderless, voter_sets: figures.voter_sets }
+    }
+
+    /// The errors for the member's status.
+    pub fn errors(&self, cluster: &Store) -> Vec<String> {
+        // The cluster's voters are read now. Otherwise a cluster would look healthy just after they have changed.
+        let moving = moving(&self.voter_sets, cluster).into_iter().map(|moving| moving.to_string());
+        self.troubles.iter().cloned().chain(moving).collect()
+    }
+}
+
+/// The groups whose voters are not the cluster's.
+fn moving(voter_sets: &BTreeMap<Vec<u64>, u64>, cluster: &Store) -> Vec<Moving> {
+    if voter_sets.is_empty() {
+        return Vec::new();
+    }
+    let current = voters(cluster);
+    let differing = voter_sets.iter().filter(|(voters, _)| **voters != current);
+    differing.map(|(voters, groups)| Moving { groups: *groups, voters: voters.clone() }).collect()
+}
+
+fn voters(cluster: &Store) -> Vec<u64> {
+    let mut ids: Vec<u64> = cluster.members().iter().filter(|member| !member.is_learner).map(|it| it.id).collect();
+    ids.sort_unstable();
+    ids
+}
+
+/// Whether a tenant that is still applying a membership change would lose its quorum if this member stopped.
+pub(crate) fn is_needed_by_tenants(cluster: &Store) -> bool {
+    let Some(host) = cluster.tenants().and_then(|tenants| tenants.running()) else { return false };
+    // With fewer voters, waiting does not help: the cluster never tolerates the loss of one.
+    voters(cluster).len() >= 3
+        && moving(&host.figures().voter_sets, cluster).iter().any(|moving| cluster.is_needed_by(&moving.voters))
+}
