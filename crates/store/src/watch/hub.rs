@@ -19,6 +19,17 @@ use crate::bug;
 const WORK_PER_TURN: usize = if cfg!(test) { 5 } else { 4_096 };
 /// Most watches of a member.
 const WATCHES_MAX: usize = 1_000_000;
+/// The keys of all watches may take this many bytes for each watch that the limit allows,
+const KEY_BYTES_PER_WATCH: usize = 1024;
+/// and this many more, so that even under a low limit a watch can have the longest key.
+const KEY_BYTES_SPARE: usize = 4 << 20;
+
+/// The limit that a new watch would exceed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WatchLimit {
+    Count,
+    KeyBytes,
+}
 
 /// Gives events to the streams.
 #[derive(Debug)]
@@ -28,6 +39,8 @@ pub struct Hub {
     wake: Notify,
     /// All watches. If there are none, events are dropped.
     watches: AtomicUsize,
+    /// The bytes of their keys.
+    key_bytes: AtomicUsize,
     /// Most watches.
     watches_max: AtomicUsize,
     /// Synced watches that need previous values.
@@ -85,6 +98,7 @@ impl Hub {
             }),
             wake: Notify::new(),
             watches: AtomicUsize::new(0),
+            key_bytes: AtomicUsize::new(0),
             watches_max: AtomicUsize::new(WATCHES_MAX),
             next_stream: AtomicU64::new(1),
             streams: AtomicUsize::new(0),
@@ -187,15 +201,26 @@ impl Hub {
         }
     }
 
-    /// Counts a new watch. False if there are too many.
-    pub fn add_watch(&self) -> bool {
+    /// Counts a new watch whose key and range end have so many bytes, unless that would exceed a limit.
+    pub fn add_watch(&self, key_bytes: usize) -> Result<(), WatchLimit> {
         let most = self.watches_max.load(Ordering::Relaxed);
-        let more = |watches: usize| (watches < most).then_some(watches + 1);
-        self.watches.fetch_update(Ordering::SeqCst, Ordering::SeqCst, more).is_ok()
+        let add = |counter: &AtomicUsize, amount: usize, limit: usize| {
+            let sum = |before: usize| Some(before + amount).filter(|sum| *sum <= limit);
+            counter.fetch_update(Ordering::SeqCst, Ordering::SeqCst, sum).is_ok()
+        };
+        if !add(&self.key_bytes, key_bytes, most * KEY_BYTES_PER_WATCH + KEY_BYTES_SPARE) {
+            return Err(WatchLimit::KeyBytes);
+        }
+        if !add(&self.watches, 1, most) {
+            self.key_bytes.fetch_sub(key_bytes, Ordering::SeqCst);
+            return Err(WatchLimit::Count);
+        }
+        Ok(())
     }
 
-    /// Counts watches that have ended.
-    pub fn remove_watches(&self, count: usize) {
+    /// Counts watches that have ended, and the bytes of their keys.
+    pub fn remove_watches(&self, count: usize, key_bytes: usize) {
+        self.key_bytes.fetch_sub(key_bytes, Ordering::SeqCst);
         self.watches.fetch_sub(count, Ordering::SeqCst);
     }
 

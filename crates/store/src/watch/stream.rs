@@ -8,6 +8,7 @@ use kontiki_kv::{Failure, KvError, OperationError};
 use kontiki_raft::planted::planted;
 use kontiki_world::{Clock, before};
 
+use super::hub::WatchLimit;
 use super::queue::{Item, Queue};
 use super::span::Span;
 use super::{Hub, WatchCreate, WatchFilter, WatchKind, WatchResponse};
@@ -69,6 +70,8 @@ impl std::fmt::Debug for OnError {
 struct Live {
     progress_notify: bool,
     told: bool,
+    /// What it counts for the limit of the hub.
+    key_bytes: usize,
 }
 
 impl WatchStream {
@@ -109,6 +112,7 @@ impl WatchStream {
         if range.key.is_empty() {
             range.key = bytes::Bytes::from_static(&[0]);
         }
+        let key_bytes = range.key.len() + range.range_end.len();
         let open_end = range.range_end.as_ref() == [0];
         let reason = if request.start_revision < 0 {
             Some(OperationError::Compacted.to_string())
@@ -118,17 +122,8 @@ impl WatchStream {
             Some("mvcc: duplicate watch ID provided on the WatchStream".to_owned())
         } else if self.live.len() >= WATCHES_MAX {
             Some(format!("kontiki: a watch stream can carry at most {WATCHES_MAX} watches; open another stream"))
-        } else if !self.hub.add_watch() {
-            let (limit, advice) = match self.hub.is_limited() {
-                true => (
-                    "tenant has reached its watch limit on this member",
-                    "raise the limit with `kontiki tenant set --watches`",
-                ),
-                false => ("member has reached its watch limit", "connect to another member"),
-            };
-            Some(format!("kontiki: this {limit}; {advice}"))
         } else {
-            None
+            self.hub.add_watch(key_bytes).err().map(|limit| self.describe(limit))
         };
         if let Some(reason) = reason {
             return self.tell(-1, reader.revision(), WatchKind::Rejected(reason));
@@ -141,7 +136,7 @@ impl WatchStream {
             prev_kv: request.prev_kv,
         };
         self.compacted.remove(&watch_id);
-        self.live.insert(watch_id, Live { progress_notify: request.progress_notify, told: false });
+        self.live.insert(watch_id, Live { progress_notify: request.progress_notify, told: false, key_bytes });
         self.notified += usize::from(request.progress_notify);
         // `Created` must be in the queue before the first event, so it is added before the watch joins. Its revision is
         // the current one, and a watch without a start revision begins after it.
@@ -150,6 +145,20 @@ impl WatchStream {
         self.queue.push(Item::Response(WatchResponse { watch_id, revision, prev_kv: false, kind: WatchKind::Created }));
         if !self.hub.join((self.number, watch_id), &filter, from, &reader, &self.queue) {
             self.lag(watch_id, Unsynced { filter, next: from });
+        }
+    }
+
+    fn describe(&self, limit: WatchLimit) -> String {
+        let (owner, place, advice) = match self.hub.is_limited() {
+            true => ("tenant", " on this member", "raise the limit with `kontiki tenant set --watches`"),
+            false => ("member", "", "connect to another member"),
+        };
+        match limit {
+            WatchLimit::Count => format!("kontiki: this {owner} has reached its watch limit{place}; {advice}"),
+            WatchLimit::KeyBytes => format!(
+                "kontiki: the keys of this {owner}'s watches use all the memory that its watch limit allows{place}; \
+                 watch shorter keys, or {advice}"
+            ),
         }
     }
 
@@ -197,7 +206,7 @@ impl WatchStream {
         }
         if let Some(watch) = self.live.remove(&watch_id) {
             self.notified -= usize::from(watch.progress_notify);
-            self.hub.remove_watches(1);
+            self.hub.remove_watches(1, watch.key_bytes);
         }
     }
 
@@ -345,7 +354,7 @@ impl WatchStream {
 impl Drop for WatchStream {
     fn drop(&mut self) {
         self.hub.leave_stream(self.number);
-        self.hub.remove_watches(self.live.len());
+        self.hub.remove_watches(self.live.len(), self.live.values().map(|watch| watch.key_bytes).sum());
         self.hub.end_lag(self.unsynced.len());
     }
 }

@@ -7,6 +7,7 @@ use kontiki_world::Clock;
 
 use super::*;
 use crate::tests::cluster::{TestClock, poll};
+use crate::watch::hub::WatchLimit;
 use crate::watch::queue::{Item, Queue};
 
 const BOUNDS: WatchBounds =
@@ -161,7 +162,7 @@ fn the_hub_keeps_events_only_for_watches_and_only_so_many() {
     let hub = Hub::new(1, BOUNDS);
     hub.publish(2, vec![plain(2, 10)]);
     assert_eq!(hub.backlog(), WatchBacklog::default(), "nobody watches");
-    assert!(hub.add_watch());
+    assert!(hub.add_watch(1).is_ok());
     for (count, bytes, kept) in [(40, 25, 40), (41, 10, 0), (40, 26, 0), (1, 1_000, 1), (1, 1_001, 0)] {
         hub.progress(0, |_, _| ());
         hub.publish(3, (0..count).map(|_| plain(3, bytes)).collect());
@@ -201,9 +202,31 @@ fn watches_and_streams_are_counted() {
 #[test]
 fn a_member_has_at_most_a_million_watches() {
     let hub = Hub::new(1, BOUNDS);
-    assert!((0..1_000_000).all(|_| hub.add_watch()) && !hub.add_watch());
-    hub.remove_watches(1);
-    assert!(hub.add_watch());
+    assert!((0..1_000_000).all(|_| hub.add_watch(1).is_ok()));
+    assert_eq!(hub.add_watch(1), Err(WatchLimit::Count));
+    hub.remove_watches(1, 1);
+    assert_eq!(hub.add_watch(1), Ok(()));
+}
+
+#[test]
+fn long_keys_reach_the_limit_sooner_and_are_given_back_when_their_watches_end() {
+    let mut world = World::new();
+    world.link.hub.limit_watches(1_024);
+    let long = || WatchCreate {
+        range: KeyRange { key: vec![1; 1 << 20].into(), range_end: Bytes::new() },
+        ..WatchCreate::default()
+    };
+    let is_created = |stream: &mut WatchStream| {
+        stream.create(long());
+        matches!(stream.try_next().unwrap().kind, WatchKind::Created)
+    };
+    assert_eq!((0..10).filter(|_| is_created(&mut world.stream)).count(), 5);
+    world.stream.cancel(0);
+    world.stream.try_next().unwrap();
+    assert!(is_created(&mut world.stream) && !is_created(&mut world.stream));
+    let link = Arc::clone(&world.link);
+    drop(world);
+    assert_eq!(link.hub.add_watch(5 << 20), Ok(()));
 }
 
 #[test]
