@@ -154,7 +154,11 @@ impl Store {
     pub async fn propose(&self, command: Command) -> Result<Applied, StoreError> {
         let parts = &*self.0;
         let cost = kontiki_kv::cost(&command);
-        self.check_space(cost).await?;
+        match &command {
+            // etcd's quota exempts users and roles, but a tenant shares the disk and the memory with others.
+            Command::Auth(change) if parts.engine.is_none() => self.check_space(change.added_bytes()).await?,
+            _ => self.check_space(cost).await?,
+        }
         let token = parts.link.token();
         let payload = encode_entry_in(self.epoch(), parts.identity.member_id, token, &self.1, &command, cost);
         let bytes = payload.len() - HEADER_BYTES;

@@ -4,6 +4,7 @@ mod copies;
 mod data;
 mod isolation;
 mod lifecycle;
+mod quota;
 mod reassignment;
 
 use std::path::PathBuf;

@@ -104,6 +104,34 @@ pub enum AuthCommand {
     },
 }
 
+impl AuthCommand {
+    /// Roughly the bytes that the command adds to the users and roles. Zero if it only removes or replaces something.
+    #[must_use]
+    pub fn added_bytes(&self) -> u64 {
+        /// As for a put.
+        const OVERHEAD: usize = 256;
+        let bytes = match self {
+            AuthCommand::UserAdd { name, .. } | AuthCommand::RoleAdd { name } => OVERHEAD + name.len(),
+            AuthCommand::UserGrantRole { role, .. } => OVERHEAD + role.len(),
+            AuthCommand::RoleGrantPermission { permission, .. } => {
+                OVERHEAD + permission.range.key.len() + permission.range.range_end.len()
+            }
+            // The clients of a full store must still be able to log in and delete keys, and tokens expire.
+            AuthCommand::IssueToken { .. }
+            | AuthCommand::Enable
+            | AuthCommand::Disable
+            | AuthCommand::UserDelete { .. }
+            | AuthCommand::UserChangePassword { .. }
+            | AuthCommand::UserRevokeRole { .. }
+            | AuthCommand::RoleDelete { .. }
+            | AuthCommand::RoleRevokePermission { .. }
+            | AuthCommand::RenewToken { .. }
+            | AuthCommand::ExpireTokens { .. } => 0,
+        };
+        bytes as u64
+    }
+}
+
 impl fmt::Debug for AuthCommand {
     /// Shows names, but no hashes.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
