@@ -1,11 +1,12 @@
 //! What counts toward a tenant's quota, and how a full tenant recovers.
 
-use kontiki_api::rpc::AuthRoleAddRequest;
 use kontiki_api::rpc::auth_client::AuthClient;
+use kontiki_api::rpc::kv_client::KvClient;
+use kontiki_api::rpc::{AuthRoleAddRequest, PutRequest, RequestOp, TxnRequest, request_op};
 use tonic::Code;
 
 use super::{Site, put};
-use crate::support::until;
+use crate::support::{until, wait_for};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn roles_count_toward_the_quota() {
@@ -25,4 +26,28 @@ async fn roles_count_toward_the_quota() {
     assert!((1..=12).contains(&added), "{added}");
     until("the operator sees it", || site.told("tenant list").contains("full"));
     site.told("ctl --tenant small role delete short");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_tenant_is_compacted_when_an_api_server_tries_to() {
+    let site = Site::start(1, &[]).await;
+    site.told("tenant create small --port --quota 1MiB");
+    let small = site.channel("small", 0);
+    let write_in_txn = async |key: &'static str| {
+        let put = PutRequest { key: key.into(), value: "1".into(), ..PutRequest::default() };
+        let success = vec![RequestOp { request: Some(request_op::Request::RequestPut(put)) }];
+        KvClient::new(small.clone()).txn(TxnRequest { success, ..TxnRequest::default() }).await
+    };
+    for number in 0..30 {
+        let _ = put(&small, &format!("object{number}"), vec![1; 100_000]).await;
+    }
+    site.told("ctl --tenant small del object --prefix");
+
+    for key in ["other", "other", "compact_rev_key"] {
+        assert_eq!(write_in_txn(key).await.unwrap_err().code(), Code::ResourceExhausted);
+    }
+    site.told("ctl --tenant small get object0 --rev 2");
+    assert_eq!(write_in_txn("compact_rev_key").await.unwrap_err().code(), Code::ResourceExhausted);
+    site.refuses("ctl --tenant small get object0 --rev 2", "compacted");
+    wait_for(async || put(&small, "key", "value").await.map_err(|status| status.to_string())).await;
 }

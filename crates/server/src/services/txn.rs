@@ -10,6 +10,7 @@ use tonic::Status;
 use crate::services::propose::mismatch;
 use crate::services::range;
 use crate::shared::Server;
+use crate::shared::refused_compaction::begins_compaction;
 use crate::{convert, errors};
 
 /// Transactions that only read, and at most this many keys, are read by the connection's own task.
@@ -28,10 +29,15 @@ pub(crate) async fn txn(server: &Server, request: rpc::TxnRequest) -> Result<rpc
         return read(server, request, reads, short).await;
     }
     let nested_reads = (!writes(&request)).then(|| request.clone());
+    let is_compaction = begins_compaction(&request);
     let applied = match (server.propose_in_turn(Command::Txn(request), is_long).await, nested_reads) {
         // Nothing was written, so the transaction can be carried out again, where there is more room.
         (Err(StoreError::Operation(OperationError::AnswerTooLarge)), Some(request)) => {
             return read(server, request, Reads::Linearizable, false).await;
+        }
+        (Err(error @ StoreError::Operation(OperationError::NoSpace)), _) if is_compaction => {
+            Box::pin(server.refused_compaction.make_up(&server.store)).await;
+            return Err(errors::store(error));
         }
         (applied, _) => applied.map_err(errors::store)?,
     };

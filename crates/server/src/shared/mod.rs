@@ -1,6 +1,7 @@
 //! The state that all calls share: the store, the settings, the counters.
 
 pub(crate) mod hashes;
+pub(crate) mod refused_compaction;
 pub(crate) mod tenant;
 pub(crate) mod turns;
 
@@ -42,6 +43,7 @@ pub(crate) struct Server {
     pub(crate) turns: Arc<Turns>,
     /// Checksums that were reported to clients.
     pub(crate) hashes: Arc<Hashes>,
+    pub(crate) refused_compaction: Arc<refused_compaction::RefusedCompaction>,
     /// Counts the use of keys while somebody asks for it.
     pub(crate) traffic: Arc<Traffic>,
     /// What the members said when they were last asked.
@@ -159,6 +161,7 @@ impl Server {
             websockets,
             turns,
             hashes,
+            refused_compaction: Arc::default(),
             traffic: Arc::default(),
             facts: Arc::default(),
             refusals: watch::Sender::default(),

@@ -11,6 +11,7 @@ use tokio::sync::{OwnedSemaphorePermit, watch};
 
 use super::Server;
 use super::hashes::Hashes;
+use super::refused_compaction::RefusedCompaction;
 use super::turns::Turns;
 use crate::metrics::Metrics;
 use crate::share::Share;
@@ -44,6 +45,7 @@ struct Attachment {
     metrics: Arc<Metrics>,
     turns: Arc<Turns>,
     hashes: Arc<Hashes>,
+    refused_compaction: Arc<RefusedCompaction>,
     traffic: Arc<Traffic>,
     websockets: Arc<AtomicUsize>,
     /// Always empty: these are about the connections between members.
@@ -63,6 +65,7 @@ impl Server {
                 metrics,
                 turns,
                 hashes: Arc::default(),
+                refused_compaction: Arc::default(),
                 traffic: Arc::default(),
                 websockets: Arc::default(),
                 remarks: Default::default(),
@@ -75,6 +78,7 @@ impl Server {
             metrics: Arc::clone(&own.metrics),
             turns: Arc::clone(&own.turns),
             hashes: Arc::clone(&own.hashes),
+            refused_compaction: Arc::clone(&own.refused_compaction),
             traffic: Arc::clone(&own.traffic),
             websockets: Arc::clone(&own.websockets),
             refusals: own.remarks.clone(),
