@@ -11,6 +11,7 @@ use kontiki_server::Console;
 use kontiki_store::Given;
 use kontiki_tls::TlsFiles;
 
+use self::connections::ConnectionSettings;
 use self::tenants::TenantSettings;
 use crate::discovery::Discovery;
 use crate::flags::{ConfigError, Settings, bounded, choice, value_error};
@@ -21,6 +22,7 @@ pub mod auth;
 mod backups;
 pub mod check;
 pub mod compaction;
+mod connections;
 pub mod features;
 pub mod report;
 mod tenants;
@@ -140,6 +142,8 @@ pub struct ServerConfig {
     pub console: Console,
     /// `--tenant-…`.
     pub tenants: TenantSettings,
+    /// The limits on client connections.
+    pub connections: ConnectionSettings,
     /// Serve `/debug/pprof/`.
     pub profiles: bool,
     /// TLS towards clients.
@@ -221,6 +225,7 @@ impl ServerConfig {
             gateway: settings.switch("enable-grpc-gateway"),
             console: console(settings, &mut warnings)?,
             tenants: TenantSettings::settle(settings)?,
+            connections: ConnectionSettings::settle(settings),
             profiles: settings.switch("enable-pprof"),
             client_tls: tls::client(settings)?,
             peer_tls: tls::peer(settings)?,

@@ -26,7 +26,7 @@ pub struct Environment {
 impl Environment {
     /// Describes this machine now.
     pub fn look() -> Environment {
-        let MachineInfo { kernel, cpu_model, memory_bytes, load_average } = platform::current().machine();
+        let MachineInfo { kernel, cpu_model, memory_bytes, load_average, .. } = platform::current().machine();
         Environment {
             kontiki_version: version::NUMBER,
             build: if cfg!(debug_assertions) { "debug" } else { "release" },

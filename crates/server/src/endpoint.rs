@@ -14,6 +14,7 @@ use kontiki_store::StoreError;
 use tonic::Status;
 
 use crate::arrival::{CommonName, ListenerKind};
+use crate::connection_limits::within_open_files;
 use crate::grpc::Metadata;
 use crate::options::ServerOptions;
 use crate::selection::{Selection, TenantConnections};
@@ -21,13 +22,9 @@ use crate::shared::Server;
 use crate::tenant_names::in_certificate;
 use crate::{call, errors, grpc, web};
 
-/// Files that the member itself needs; connections never use them. The same number as in etcd.
-const RESERVED_FILES: usize = 150;
-
 /// The settings for the connections of a listener.
 pub(crate) fn connection_settings(options: &ServerOptions, kind: ListenerKind) -> Settings {
-    let files = open_files_limit();
-    let connections_max = options.limits.connections_max.min(files.saturating_sub(RESERVED_FILES).max(files / 2));
+    let connections_max = within_open_files(options.limits.connections_max, open_files_limit());
     Settings {
         limits: Limits { connections_max, ..options.limits },
         http1: kind != ListenerKind::Grpc,

@@ -17,6 +17,7 @@
 mod access;
 mod arrival;
 mod call;
+mod connection_limits;
 mod convert;
 mod endpoint;
 mod errors;
@@ -38,12 +39,13 @@ mod traces;
 mod traffic;
 mod web;
 
+pub use connection_limits::ConnectionLimits;
 pub use convert::{delete_range_request, put_request, txn_request};
 pub use kontiki_rpc_server::{Limits, ListenSocket, Listener, raise_open_files_limit};
 pub use methods::calls;
 pub use metrics::registry::{MetricFamily, MetricKind, metric_families};
 pub use options::{Console, Feature, ServerOptions, Versions};
-pub use serve::{ServeError, serve, serve_with_tenant_ports};
+pub use serve::{ServeError, TenantOptions, serve, serve_with_tenant_ports, serve_with_tenants};
 pub use services::snapshot::{BACKUP_BRANCH_HEADER, HISTORY_HEADER, TENANTS_HEADER};
 pub use traces::{Span, Traces};
 #[cfg(feature = "console")]

@@ -18,9 +18,6 @@ use crate::shared::Server;
 use crate::shared::tenant::Way;
 use crate::tenant_names::{in_certificate, in_host, in_path};
 
-/// Most connections of one tenant at a member. An API server of Kubernetes has about 60.
-const CONNECTIONS_MAX: usize = 2_000;
-
 /// What a request says about its tenant.
 #[derive(Debug)]
 pub(crate) struct Selection {
@@ -146,29 +143,36 @@ impl Selection {
 }
 
 /// The numbers of connections by tenant, so that one tenant cannot take all.
-#[derive(Debug, Default)]
-pub(crate) struct TenantConnections(Mutex<BTreeMap<String, usize>>);
+#[derive(Debug)]
+pub(crate) struct TenantConnections {
+    counts: Mutex<BTreeMap<String, usize>>,
+    most: usize,
+}
 
 /// Counts a connection until it is dropped.
 struct Counted(Arc<TenantConnections>, String);
 
 impl TenantConnections {
+    pub fn new(most: usize) -> TenantConnections {
+        TenantConnections { counts: Mutex::default(), most }
+    }
+
     /// None if the tenant has too many.
     pub fn enter(self: &Arc<TenantConnections>, port: Option<u64>, arrival: &Arrival) -> Option<Box<dyn Send>> {
         let owner = arrival.certificate_name.as_deref().and_then(in_certificate).map(|(tenant, _)| tenant);
         let name = owner.or_else(|| in_host(arrival.server_name.as_deref()?)).map(str::to_ascii_lowercase);
         let Some(name) = name.or_else(|| port.map(|id| format!("#{id:x}"))) else { return Some(Box::new(())) };
-        let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counts = self.counts.lock().unwrap_or_else(PoisonError::into_inner);
         let count = counts.entry(name.clone()).or_default();
-        if *count == CONNECTIONS_MAX {
+        if *count == self.most {
             return None;
         }
         *count += 1;
-        if *count == CONNECTIONS_MAX {
+        if *count == self.most {
             tracing::warn!(
                 tenant = name,
-                most = CONNECTIONS_MAX,
-                "a tenant has reached its connection limit; rejecting new connections"
+                most = self.most,
+                "a tenant has reached its connection limit (--tenant-max-connections); rejecting new connections"
             );
         }
         Some(Box::new(Counted(Arc::clone(self), name)))
@@ -177,7 +181,7 @@ impl TenantConnections {
 
 impl Drop for Counted {
     fn drop(&mut self) {
-        let mut counts = self.0.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counts = self.0.counts.lock().unwrap_or_else(PoisonError::into_inner);
         match counts.get_mut(&self.1) {
             Some(count @ 2..) => *count -= 1,
             Some(_) | None => drop(counts.remove(&self.1)),

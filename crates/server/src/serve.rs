@@ -8,10 +8,12 @@ use kontiki_rpc_server::{ListenSocket, OpenConnections, Serving};
 use kontiki_store::Store;
 
 use crate::arrival::ListenerKind;
+use crate::connection_limits::TENANT_CONNECTIONS_MIN;
 use crate::endpoint::{Endpoint, connection_settings};
 use crate::metrics::Metrics;
 use crate::options::ServerOptions;
 use crate::origins::Origins;
+use crate::selection::TenantConnections;
 use crate::shared::{Server, Settings};
 use crate::tenant_ports::Ports;
 
@@ -48,8 +50,32 @@ pub async fn serve_with_tenant_ports(
     ports: Option<RangeInclusive<u16>>,
     shutdown: impl Future<Output = ()>,
 ) -> Result<(), ServeError> {
+    serve_with_tenants(store, options, TenantOptions { ports, connections_max: TENANT_CONNECTIONS_MIN }, shutdown).await
+}
+
+/// How a member serves its tenants.
+#[doc(hidden)]
+#[derive(Clone, Debug)]
+pub struct TenantOptions {
+    /// The range from which tenants get ports of their own.
+    pub ports: Option<RangeInclusive<u16>>,
+    /// The most connections of one tenant.
+    pub connections_max: usize,
+}
+
+/// As [`serve`], with the options for tenants.
+///
+/// # Errors
+/// As for [`serve`].
+#[doc(hidden)]
+pub async fn serve_with_tenants(
+    store: Store,
+    options: ServerOptions,
+    tenants: TenantOptions,
+    shutdown: impl Future<Output = ()>,
+) -> Result<(), ServeError> {
     let grace = options.shutdown_grace;
-    let serving = begin(store, options, ports)?;
+    let serving = begin(store, options, tenants)?;
     shutdown.await;
     serving.end(grace).await;
     Ok(())
@@ -57,12 +83,18 @@ pub async fn serve_with_tenant_ports(
 
 /// This has no type parameter, so that the server is compiled once with this crate, and not again in each crate that
 /// calls [`serve`].
-fn begin(store: Store, mut options: ServerOptions, ports: Option<RangeInclusive<u16>>) -> Result<Serving, ServeError> {
+fn begin(store: Store, mut options: ServerOptions, tenants: TenantOptions) -> Result<Serving, ServeError> {
     let mut serving = Serving::default();
     let metrics = Metrics::new(options.extensive_metrics, serving.counters());
     let server = Arc::new(Server::new(store, settings(&options), metrics, serving.stopping()));
     let clients = if options.http_listeners.is_empty() { ListenerKind::Clients } else { ListenerKind::Grpc };
-    let ports = Ports::new(ports, &options.listeners, connection_settings(&options, ListenerKind::Clients));
+    let connections = TenantConnections::new(tenants.connections_max);
+    let ports = Ports::new(
+        tenants.ports,
+        &options.listeners,
+        connection_settings(&options, ListenerKind::Clients),
+        connections,
+    );
     let (for_clients, for_metrics) = (Arc::clone(&ports.open), Arc::new(OpenConnections::default()));
     for (kind, listeners, open) in [
         (clients, take(&mut options.listeners), &for_clients),

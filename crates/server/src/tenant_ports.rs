@@ -29,9 +29,14 @@ pub(crate) struct Ports {
 }
 
 impl Ports {
-    pub fn new(range: Option<RangeInclusive<u16>>, listeners: &[Listener], settings: Settings) -> Ports {
-        let mut ports =
-            Ports { range, models: BTreeMap::new(), settings, open: Arc::default(), connections: Arc::default() };
+    pub fn new(
+        range: Option<RangeInclusive<u16>>,
+        listeners: &[Listener],
+        settings: Settings,
+        connections: TenantConnections,
+    ) -> Ports {
+        let connections = Arc::new(connections);
+        let mut ports = Ports { range, models: BTreeMap::new(), settings, open: Arc::default(), connections };
         // If an address has ports with and without TLS, tenants get TLS.
         for listener in listeners {
             let ListenSocket::Tcp(socket) = &listener.socket else { continue };

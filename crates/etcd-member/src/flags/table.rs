@@ -447,6 +447,26 @@ const BACKUPS: &[Flag] = &[
 ];
 
 const LIMITS: &[Flag] = &[
+    own(
+        "max-connections",
+        Unsigned,
+        "0",
+        "Maximum number of client connections. 0 derives the limit from the memory and the open file limit",
+    ),
+    own(
+        "max-connections-per-address",
+        Unsigned,
+        "0",
+        "Maximum number of client connections from one IP address. 0 means seven eighths of --max-connections, but at \
+         least 8192",
+    ),
+    own(
+        "tenant-max-connections",
+        Unsigned,
+        "0",
+        "Maximum number of connections to one tenant on this member. 0 means one eighth of --max-connections, but at \
+         least 2000",
+    ),
     used("max-request-bytes", Unsigned, "1572864", "Maximum size of a client request, in bytes"),
     used("max-txn-ops", Unsigned, "128", "Maximum number of operations in a transaction"),
     differs(

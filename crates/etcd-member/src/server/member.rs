@@ -5,7 +5,7 @@ use std::sync::Arc;
 use kontiki_backups::Host;
 use kontiki_cli::url::Url;
 use kontiki_etcd_recovery::service::BackupService;
-use kontiki_server::{Feature, Listener, ServerOptions, Traces};
+use kontiki_server::{Feature, Limits, Listener, ServerOptions, TenantOptions, Traces};
 use kontiki_store::{
     AuthOptions, InitialMember, MembershipOptions, Options, PeerListener, StartError, Store, Tuning, Upkeep,
 };
@@ -68,11 +68,17 @@ impl Member {
         let (close_door, closing) = oneshot::channel();
         let (report, door_failed) = watch::channel(None);
         let traced = traces.clone().map(|traces| traces as Arc<dyn Traces>);
-        let options = ServerOptions { traces: traced, ..server_options(config, client, http, metrics) };
-        let serving =
-            kontiki_server::serve_with_tenant_ports(store.clone(), options, config.tenants.ports.clone(), async {
-                let _ = closing.await; // a member that is dropped also stops its server
-            });
+        let connections = config.connections.limits();
+        let limits = Limits {
+            connections_max: connections.total,
+            connections_per_address_max: connections.per_address,
+            ..Limits::default()
+        };
+        let options = ServerOptions { traces: traced, limits, ..server_options(config, client, http, metrics) };
+        let tenants = TenantOptions { ports: config.tenants.ports.clone(), connections_max: connections.per_tenant };
+        let serving = kontiki_server::serve_with_tenants(store.clone(), options, tenants, async {
+            let _ = closing.await; // a member that is dropped also stops its server
+        });
         let door = tokio::spawn(async move {
             if let Err(error) = serving.await {
                 report.send_replace(Some(format!("cannot serve client requests: {error}")));

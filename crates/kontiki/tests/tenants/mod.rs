@@ -1,5 +1,6 @@
 //! Tenants in real members. The guarantees are tried inside one in `guarantees`.
 
+mod connections;
 mod copies;
 mod data;
 mod isolation;

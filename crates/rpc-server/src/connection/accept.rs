@@ -26,7 +26,8 @@ const REFUSED_PAUSE_MAX: Duration = Duration::from_secs(1);
 const REFUSED_LOG_INTERVAL: Duration = Duration::from_secs(10);
 const TOO_MANY: &str = "check for clients that leak connections. The connection limit also depends on the open file \
                         limit, which you can raise with LimitNOFILE or ulimit -n";
-const TOO_MANY_OF_ONE: &str = "check for a client at this address that leaks connections";
+const TOO_MANY_OF_ONE: &str = "check for a client at this address that leaks connections, or raise \
+                               --max-connections-per-address";
 /// The first byte of every TLS connection: the type of a handshake record.
 const TLS_HANDSHAKE: u8 = 0x16;
 

@@ -52,6 +52,8 @@ pub struct MachineInfo {
     pub cpu_model: Option<String>,
     /// Physical memory.
     pub memory_bytes: Option<u64>,
+    /// The memory limit of this process's container, if it has one.
+    pub memory_limit_bytes: Option<u64>,
     /// The number of runnable processes, averaged over the last minute.
     pub load_average: Option<f64>,
 }

@@ -120,6 +120,10 @@ pub(super) fn machine() -> MachineInfo {
         kernel: (!kernel.is_empty()).then_some(kernel),
         cpu_model: value(&cpuinfo, "model name").or_else(|| value(&cpuinfo, "Model")).map(str::to_owned),
         memory_bytes: bytes(&read("/proc/meminfo"), "MemTotal"),
+        // The paths of cgroup v2 and v1, as a container sees them. The former says "max" if there is no limit.
+        memory_limit_bytes: ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"]
+            .into_iter()
+            .find_map(|path| read(path).trim().parse().ok()),
         load_average: read("/proc/loadavg").split(' ').next().and_then(|load| load.parse().ok()),
     }
 }
