@@ -8,7 +8,7 @@ use kontiki_cli::inspect::{CheckArgs, DAMAGED, UNKNOWN, log_size, quantity};
 use kontiki_cli::output::json::{Json, Object};
 use kontiki_cli::output::{Form, print};
 use kontiki_cli::progress::Progress;
-use kontiki_store::{CheckReport, CheckStep, Severity, check};
+use kontiki_store::{CheckReport, CheckStep, Severity, TenantLog, check, tenant_logs};
 
 /// Length of a block in the state file.
 const BLOCK_BYTES: u64 = 4096;
@@ -34,9 +34,19 @@ pub fn run(args: &CheckArgs) -> ExitCode {
             return ExitCode::from(UNKNOWN);
         }
     };
+    let tenants = match args.before_force.then(|| tenant_logs(&args.dir)).transpose() {
+        Ok(tenants) => tenants,
+        Err(error) => {
+            eprintln!("kontiki: cannot read how far the tenants' logs go: {error}");
+            if report.is_whole() {
+                return ExitCode::from(UNKNOWN);
+            }
+            None
+        }
+    };
     let text = match args.write_out {
-        Form::Simple => simple(args, &report),
-        Form::Json => format!("{}\n", json(args, &report)),
+        Form::Simple => simple(args, &report, tenants.as_deref().unwrap_or_default()),
+        Form::Json => format!("{}\n", json(args, &report, tenants.as_deref())),
     };
     if let Err(error) = print(text.as_bytes()) {
         eprintln!("kontiki: {error}");
@@ -62,7 +72,7 @@ fn label(severity: Severity) -> &'static str {
     }
 }
 
-fn simple(args: &CheckArgs, report: &CheckReport) -> String {
+fn simple(args: &CheckArgs, report: &CheckReport, tenants: &[TenantLog]) -> String {
     let mut text = String::new();
     if let Some((name, member, cluster)) = &report.identity {
         line(&mut text, format_args!("member {name} ({member:x}) of cluster {cluster:x}"));
@@ -113,6 +123,17 @@ fn simple(args: &CheckArgs, report: &CheckReport) -> String {
             ),
         );
     }
+    if !tenants.is_empty() {
+        line(&mut text, format_args!("each tenant has its own log, so compare these lines between the survivors too:"));
+    }
+    for TenantLog { id, name, last, term, .. } in tenants {
+        let owner = match (id, name) {
+            (None, _) => "list of tenants".to_owned(),
+            (Some(id), Some(name)) => format!("tenant {name} ({id:x})"),
+            (Some(id), None) => format!("tenant {id:x}"),
+        };
+        line(&mut text, format_args!("  {owner}: last index {last}, term {term}"));
+    }
     let dir = args.dir.display();
     if report.is_whole() {
         line(&mut text, format_args!("{dir} is intact"));
@@ -130,7 +151,7 @@ fn line(text: &mut String, line: std::fmt::Arguments<'_>) {
     let _ = writeln!(text, "{line}"); // writing to a String cannot fail
 }
 
-fn json(args: &CheckArgs, report: &CheckReport) -> Json {
+fn json(args: &CheckArgs, report: &CheckReport, tenants: Option<&[TenantLog]>) -> Json {
     let identity = report.identity.as_ref().map(|(name, member, cluster)| {
         Object::new().with("name", name.as_str()).with("memberID", *member).with("clusterID", *cluster)
     });
@@ -168,12 +189,20 @@ fn json(args: &CheckArgs, report: &CheckReport) -> Json {
             .with("what", finding.what.as_str())
             .with("advice", finding.advice)
     });
-    Object::new()
+    let whole = Object::new()
         .with("dir", &*args.dir.to_string_lossy())
         .with("whole", report.is_whole())
         .with("identity", identity)
         .with("log", log)
         .with("state", state)
-        .with("findings", findings)
-        .into()
+        .with("findings", findings);
+    let Some(tenants) = tenants else { return whole.into() };
+    let tenant = |log: &TenantLog| {
+        Object::new()
+            .with("id", log.id.map(|id| format!("{id:x}")).as_deref())
+            .with("name", log.name.as_deref())
+            .with("lastIndex", log.last)
+            .with("term", log.term)
+    };
+    whole.with("tenantLogs", Json::list(tenants, tenant)).into()
 }

@@ -85,7 +85,7 @@ pub use environment::{Peers, Surroundings, Work};
 pub use error::{StartError, StopReason, StoreError};
 pub use inspect::{
     CheckReport, CheckStep, DumpRecord, DumpValue, Finding, InspectError, KeyFilter, LogFigures, LogFilter, Severity,
-    check, dump_keys, dump_log, dump_tenant,
+    TenantLog, check, dump_keys, dump_log, dump_tenant, tenant_logs,
 };
 pub use kontiki_kv::{FeatureLevel, StateReport};
 pub use kontiki_transport::Listener as PeerListener;

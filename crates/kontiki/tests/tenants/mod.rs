@@ -7,6 +7,7 @@ mod isolation;
 mod lifecycle;
 mod quota;
 mod reassignment;
+mod survivors;
 
 use std::path::PathBuf;
 

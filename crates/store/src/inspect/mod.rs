@@ -25,6 +25,7 @@ use crate::error::StartError;
 pub use check::{CheckReport, CheckStep, Finding, LogFigures, Severity, check};
 pub use dump::{KeyFilter, LogFilter, dump_keys, dump_log, dump_tenant};
 pub use record::{DumpRecord, DumpValue};
+pub use tenants::{TenantLog, tenant_logs};
 
 /// What to do with a directory that holds no member.
 fn instead_of_a_member(dir: &Path) -> &'static str {

@@ -1,9 +1,10 @@
 //! The tenants in the directory of a stopped member. Each is read like a member of its own, whose log has further groups.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
 
-use kontiki_engine::{Payload, decode_payload};
+use kontiki_engine::{Payload, decode_payload, is_tombstone};
 use kontiki_kv::{Command, RequestOp};
 use kontiki_log::{What, inspect};
 use kontiki_raft::GroupId;
@@ -13,6 +14,47 @@ use crate::catalog::{Catalog, DIRECTORY, Key, STARTED};
 use crate::data_dir::Paths;
 use crate::entry::Proposal;
 use crate::error::StartError;
+
+/// How far the Raft log of a tenant goes in a stopped member.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TenantLog {
+    /// The tenant's ID. `None` for the tenant directory, which lists the tenants.
+    pub id: Option<u64>,
+    /// The tenant's name, if the member knows it.
+    pub name: Option<String>,
+    /// The index of the last entry.
+    pub last: u64,
+    /// The term of that entry.
+    pub term: u64,
+}
+
+/// The end of each tenant's log in a data directory: first the tenant directory's, then the others by name.
+///
+/// # Errors
+/// If the directory is not a data directory or is in use, or if the tenants' log cannot be read.
+pub fn tenant_logs(dir: &Path) -> Result<Vec<TenantLog>, InspectError> {
+    let member = StoppedMember::open(dir, None)?;
+    let path = member.tenant(DIRECTORY).paths.log;
+    let exists = member.disk.exists(&path);
+    if !exists.map_err(|source| InspectError::Io { action: "access", path: path.clone(), source })? {
+        return Ok(Vec::new());
+    }
+    let names = member.tenant_names();
+    let mut logs = Vec::new();
+    for (id, group) in inspect(Arc::clone(&member.disk), &path, &mut |_| ())?.groups {
+        if !is_tombstone(&group.hard_state) {
+            logs.push(TenantLog {
+                id: Some(id.0).filter(|id| *id != DIRECTORY),
+                name: names.get(&id.0).cloned(),
+                last: group.last.0,
+                term: group.runs.last().map_or(group.compacted.term, |run| run.term).0,
+            });
+        }
+    }
+    logs.sort_by(|one, other| (&one.name, one.id).cmp(&(&other.name, other.id)));
+    Ok(logs)
+}
 
 impl StoppedMember {
     /// The files of a tenant. The result does not hold the lock of the member.

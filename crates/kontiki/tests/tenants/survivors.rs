@@ -1,0 +1,73 @@
+//! What the operator is told about tenants when members fail.
+
+use std::time::Duration;
+
+use serde_json::Value;
+
+use super::Site;
+use crate::support::{http_get, run, told, until};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_check_before_a_forced_recovery_shows_which_survivor_has_more_of_a_tenant() {
+    let mut site = Site::start(3, &[]).await;
+    site.told("tenant create shop");
+    site.told("ctl --tenant shop put key old");
+    told(site.cluster.directory(), &["ctl", "--endpoints", &site.cluster.client_url(2), "--tenant=shop", "get", "key"]);
+    site.cluster.kill(2);
+    for _ in 0..5 {
+        site.insists("ctl --tenant shop put key new");
+    }
+    (0..2).for_each(|at| site.cluster.kill(at));
+
+    let check = |at: usize, format: &str| {
+        let dir = site.cluster.data_dir(at);
+        told(site.cluster.directory(), &["check", "--before-force", dir.to_str().unwrap(), "-w", format])
+    };
+    let last_index = |at: usize| {
+        let report: Value = serde_json::from_str(&check(at, "json")).unwrap();
+        let logs = report["tenantLogs"].as_array().unwrap();
+        assert!(logs.len() == 2 && logs[0]["id"].is_null() && logs[1]["name"] == "shop", "{report}");
+        logs[1]["lastIndex"].as_u64().unwrap()
+    };
+    let ahead = last_index(1);
+    assert!(ahead >= last_index(2) + 5);
+    let text = check(1, "simple");
+    assert!(
+        text.lines().any(|line| line.contains("tenant shop") && line.contains(&format!("index {ahead},"))),
+        "{text}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tenant_that_still_lacks_a_voter_counts_for_the_health_and_for_prestop() {
+    let mut site = Site::start(3, &[]).await;
+    site.told("tenant create shop");
+    site.told("ctl --tenant shop put key value");
+    let id = site.dir("shop", 2).file_name().unwrap().to_owned();
+    site.cluster.kill(2);
+    std::fs::remove_dir_all(site.cluster.data_dir(2)).unwrap();
+    site.insists("ctl member replace m2");
+
+    // With only m0 running, the tenants wait. That is the time to put a file where m2 will want the tenant's directory.
+    site.cluster.add_flag(2, "--initial-cluster-state=existing".to_owned());
+    let tenants = site.cluster.data_dir(2).join("member/tenants");
+    site.cluster.spawn(2);
+    until("the member has its directory", || tenants.parent().unwrap().exists());
+    std::fs::create_dir_all(&tenants).unwrap();
+    std::fs::write(tenants.join(&id), "").unwrap();
+    site.cluster.wait_ready(2).await;
+
+    let status = |site: &Site| run(site.cluster.directory(), &site.words("ctl status")).1;
+    until("the member is a voter", || site.told("ctl member list").matches("false").count() == 3);
+    until("the status has the tenant", || {
+        status(&site).contains("one more failure could make the cluster unavailable")
+    });
+    let prestop = tokio::time::timeout(Duration::from_secs(5), http_get(site.cluster.client_port(0), "/prestop"));
+    assert!(prestop.await.is_err(), "the tenant needs this member");
+    site.cluster.kill(0);
+    until("the tenant is down", || status(&site).contains("Writes to some tenants have stopped. Start m0."));
+
+    site.cluster.start_member(0).await;
+    std::fs::remove_file(tenants.join(&id)).unwrap();
+    until("the tenant has moved", || status(&site).contains("Accepting writes. The cluster can tolerate one member"));
+}
