@@ -43,22 +43,27 @@ async fn a_tenant_that_still_lacks_a_voter_counts_for_the_health_and_for_prestop
     let mut site = Site::start(3, &[]).await;
     site.told("tenant create shop");
     site.told("ctl --tenant shop put key value");
-    let id = site.dir("shop", 2).file_name().unwrap().to_owned();
+    let replica = site.dir("shop", 2);
+    site.insists("ctl member remove m2");
     site.cluster.kill(2);
     std::fs::remove_dir_all(site.cluster.data_dir(2)).unwrap();
-    site.insists("ctl member replace m2");
-
-    // With only m0 running, the tenants wait. That is the time to put a file where m2 will want the tenant's directory.
+    let flags = site.cluster.flags(2);
+    let peer_url = flags.iter().find_map(|flag| flag.strip_prefix("--listen-peer-urls=")).unwrap();
+    site.insists(&format!("ctl member add m2 --learner --peer-urls {peer_url}"));
     site.cluster.add_flag(2, "--initial-cluster-state=existing".to_owned());
-    let tenants = site.cluster.data_dir(2).join("member/tenants");
     site.cluster.spawn(2);
-    until("the member has its directory", || tenants.parent().unwrap().exists());
-    std::fs::create_dir_all(&tenants).unwrap();
-    std::fs::write(tenants.join(&id), "").unwrap();
-    site.cluster.wait_ready(2).await;
+    until("the learner has the tenant", || replica.exists());
+
+    // A file in place of its directory keeps the tenant from catching up there, and so from promoting the learner.
+    site.cluster.kill(2);
+    site.insists("ctl --tenant shop put key later");
+    std::fs::remove_dir_all(&replica).unwrap();
+    std::fs::write(&replica, "").unwrap();
+    site.cluster.spawn(2);
+    site.insists("ctl member promote m2");
 
     let status = |site: &Site| run(site.cluster.directory(), &site.words("ctl status")).1;
-    until("the member is a voter", || site.told("ctl member list").matches("false").count() == 3);
+    until("the member is a voter", || !site.insists("ctl member list").contains("true"));
     until("the status has the tenant", || {
         status(&site).contains("one more failure could make the cluster unavailable")
     });
@@ -68,6 +73,8 @@ async fn a_tenant_that_still_lacks_a_voter_counts_for_the_health_and_for_prestop
     until("the tenant is down", || status(&site).contains("Writes to some tenants have stopped. Start m0."));
 
     site.cluster.start_member(0).await;
-    std::fs::remove_file(tenants.join(&id)).unwrap();
+    site.cluster.kill(2);
+    std::fs::remove_file(&replica).unwrap();
+    site.cluster.start_member(2).await;
     until("the tenant has moved", || status(&site).contains("Accepting writes. The cluster can tolerate one member"));
 }
