@@ -20,7 +20,7 @@ pub struct CheckArgs {
     #[arg(long, value_name = "DIR")]
     pub wal_dir: Option<PathBuf>,
     /// Also report what would be lost by restarting this member with --force-new-cluster
-    #[arg(long, conflicts_with = "write_out")]
+    #[arg(long)]
     pub before_force: bool,
     /// Output format
     #[arg(short, long, default_value = "simple", value_name = "FORM")]

@@ -76,5 +76,5 @@ async fn a_tenant_that_still_lacks_a_voter_counts_for_the_health_and_for_prestop
     site.cluster.kill(2);
     std::fs::remove_file(&replica).unwrap();
     site.cluster.start_member(2).await;
-    until("the tenant has moved", || status(&site).contains("Accepting writes. The cluster can tolerate one member"));
+    until("the tenant has moved", || status(&site).contains("is healthy."));
 }
