@@ -136,7 +136,7 @@ impl Tenant<'_> {
 
     /// Whether a directory whose newest backup has this token belongs to another copy of the cluster.
     fn is_taken(&self, newest: Option<BackupToken>) -> bool {
-        newest.is_some_and(|token| !self.tokens().continues(token))
+        newest.is_some_and(|token| self.tokens().is_foreign(token))
     }
 
     /// Chooses the directory for the next backup, and commits that choice together with the backup's token.
@@ -158,7 +158,7 @@ impl Tenant<'_> {
         } else {
             self.tidy(&repository, &backups)?;
         }
-        let token = match process.wait(self.host.issue_backup_token(id, branch, newest.filter(|_| !is_taken)))? {
+        let token = match process.wait(self.host.issue_backup_token(id, branch))? {
             Ok(token) => Some(token),
             Err(error) if is_taken => return Err(BackupError::Source(Box::new(error))),
             // Backups matter most when the members' disks are full, and the tenant directory accepts no writes then.

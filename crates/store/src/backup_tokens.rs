@@ -25,35 +25,25 @@ pub struct BackupTokens {
     pub branch: u32,
     /// The most recent tokens, oldest first.
     issued: Vec<BackupToken>,
-    /// The token of the newest backup when the last token was issued. It outlasts any number of failed attempts.
-    #[serde(default)]
-    base: Option<BackupToken>,
 }
 
 impl Default for BackupTokens {
     fn default() -> BackupTokens {
-        BackupTokens { branch: 1, issued: Vec::new(), base: None }
+        BackupTokens { branch: 1, issued: Vec::new() }
     }
 }
 
 impl BackupTokens {
-    /// Whether another cluster has issued this token. Tokens that are too old to be remembered count as this cluster's.
+    /// Whether another cluster has issued this token. Tokens that are too old to be remembered count as this cluster's:
+    /// a member that has a destination of its own finds such a token there after it has been away.
     #[must_use]
     pub fn is_foreign(&self, token: BackupToken) -> bool {
         let is_forgotten = self.issued.first().is_some_and(|oldest| token.serial < oldest.serial);
         !is_forgotten && !self.issued.contains(&token)
     }
 
-    /// Whether the cluster may add to a directory whose newest backup has this token. That lets it expire the backups
-    /// there, so a forgotten token is not enough.
-    #[must_use]
-    pub fn continues(&self, newest: BackupToken) -> bool {
-        self.issued.contains(&newest) || self.base == Some(newest)
-    }
-
-    /// Adds the token for the next backup, which follows the one with the token `base`.
-    pub(crate) fn issue(&mut self, nonce: u32, base: Option<BackupToken>) -> BackupToken {
-        self.base = base.or(self.base);
+    /// Adds the token for the next backup.
+    pub(crate) fn issue(&mut self, nonce: u32) -> BackupToken {
         let serial = self.issued.last().map_or(1, |last| last.serial.saturating_add(1));
         let token = BackupToken { serial, nonce };
         self.issued.push(token);
@@ -71,11 +61,11 @@ mod tests {
     #[test]
     fn copies_recognize_their_common_past_but_not_each_other() {
         let mut original = BackupTokens::default();
-        let common = original.issue(1, None);
+        let common = original.issue(1);
         let mut copy = original.clone();
-        let of_copy = copy.issue(2, None);
+        let of_copy = copy.issue(2);
         assert!(original.is_foreign(of_copy));
-        let of_original = original.issue(3, None);
+        let of_original = original.issue(3);
         assert!(original.is_foreign(of_copy) && copy.is_foreign(of_original));
         assert!(!original.is_foreign(common) && !copy.is_foreign(common) && !original.is_foreign(of_original));
         assert!(BackupTokens::default().is_foreign(common), "a copy from before the first backup");
@@ -84,22 +74,11 @@ mod tests {
     #[test]
     fn an_old_backup_stays_the_clusters_own_after_its_token_is_forgotten() {
         let mut tokens = BackupTokens::default();
-        let first = tokens.issue(7, None);
+        let first = tokens.issue(7);
         for nonce in 0..100 {
-            tokens.issue(nonce, None);
+            tokens.issue(nonce);
         }
         assert_eq!(tokens.issued.len(), REMEMBERED);
         assert!(!tokens.is_foreign(first));
-        assert!(!tokens.continues(first), "a copy that is far behind could have issued it");
-    }
-
-    #[test]
-    fn failed_attempts_do_not_make_the_newest_backup_look_foreign() {
-        let mut tokens = BackupTokens::default();
-        let newest = tokens.issue(7, None);
-        for nonce in 0..100 {
-            tokens.issue(nonce, Some(newest));
-        }
-        assert!(tokens.continues(newest));
     }
 }

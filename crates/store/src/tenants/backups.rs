@@ -12,17 +12,11 @@ impl Host {
         self.catalog().backup_tokens.get(&id).map(|(tokens, _)| tokens.clone()).unwrap_or_default()
     }
 
-    /// Commits the token for a tenant's next backup, which goes to the branch directory with this number. `base` is
-    /// the token of the newest backup there.
+    /// Commits the token for a tenant's next backup, which goes to the branch directory with this number.
     ///
     /// # Errors
     /// If the tenant has been removed, or if the tenant directory does not accept writes.
-    pub async fn issue_backup_token(
-        &self,
-        id: u64,
-        branch: u32,
-        base: Option<BackupToken>,
-    ) -> Result<BackupToken, TenantError> {
+    pub async fn issue_backup_token(&self, id: u64, branch: u32) -> Result<BackupToken, TenantError> {
         let nonce = self.site.environment.entropy.draw() as u32;
         self.transact(|catalog, plan| {
             let (_, revision) = catalog.records.get(&id).ok_or_else(|| TenantError::NotFound(format!("{id:x}")))?;
@@ -31,7 +25,7 @@ impl Host {
             let (mut tokens, revision) = catalog.backup_tokens.get(&id).cloned().unwrap_or_default();
             // A member that is late must not undo another member's move to a new branch.
             tokens.branch = tokens.branch.max(branch);
-            let token = tokens.issue(nonce, base);
+            let token = tokens.issue(nonce);
             plan.expect(&Key::BackupTokens(id), revision);
             plan.put(&Key::BackupTokens(id), &tokens);
             Ok(token)
