@@ -38,9 +38,13 @@ impl TenantStatus {
 
     /// The errors for the member's status.
     pub fn errors(&self, cluster: &Store) -> Vec<String> {
-        // The cluster's voters are read now. Otherwise a cluster would look healthy just after they have changed.
-        let moving = moving(&self.voter_sets, cluster).into_iter().map(|moving| moving.to_string());
-        self.troubles.iter().cloned().chain(moving).collect()
+        let mut errors = self.troubles.clone();
+        // The last look is trusted only to show that nothing is moving. Voters that have been demoted since then would
+        // look like a lost quorum.
+        if !moving(&self.voter_sets, cluster).is_empty() {
+            errors.extend(moving_now(cluster).iter().map(Moving::to_string));
+        }
+        errors
     }
 }
 
@@ -54,6 +58,11 @@ fn moving(voter_sets: &BTreeMap<Vec<u64>, u64>, cluster: &Store) -> Vec<Moving> 
     differing.map(|(voters, groups)| Moving { groups: *groups, voters: voters.clone() }).collect()
 }
 
+fn moving_now(cluster: &Store) -> Vec<Moving> {
+    let host = cluster.tenants().and_then(|tenants| tenants.running());
+    host.map(|host| moving(&host.figures().voter_sets, cluster)).unwrap_or_default()
+}
+
 fn voters(cluster: &Store) -> Vec<u64> {
     let mut ids: Vec<u64> = cluster.members().iter().filter(|member| !member.is_learner).map(|it| it.id).collect();
     ids.sort_unstable();
@@ -62,8 +71,6 @@ fn voters(cluster: &Store) -> Vec<u64> {
 
 /// Whether a tenant that is still applying a membership change would lose its quorum if this member stopped.
 pub(crate) fn is_needed_by_tenants(cluster: &Store) -> bool {
-    let Some(host) = cluster.tenants().and_then(|tenants| tenants.running()) else { return false };
     // With fewer voters, waiting does not help: the cluster never tolerates the loss of one.
-    voters(cluster).len() >= 3
-        && moving(&host.figures().voter_sets, cluster).iter().any(|moving| cluster.is_needed_by(&moving.voters))
+    voters(cluster).len() >= 3 && moving_now(cluster).iter().any(|moving| cluster.is_needed_by(&moving.voters))
 }

@@ -274,6 +274,8 @@ async fn a_member_that_is_removed_and_one_that_joins_change_all_tenants() {
         site.cluster.kill(at);
     }
     site.flags = vec![format!("--endpoints={}", site.cluster.client_url(0))];
+    let (_, status, _) = run(site.cluster.directory(), &site.words("ctl status"));
+    assert!(!status.contains("voters have been removed"), "{status}");
     for name in ["a", "b", "c", "d"] {
         site.insists(&format!("ctl --tenant {name} put other value"));
     }
