@@ -2,7 +2,7 @@
 
 use kontiki_api::rpc::auth_client::AuthClient;
 use kontiki_api::rpc::kv_client::KvClient;
-use kontiki_api::rpc::{AuthRoleAddRequest, PutRequest, RequestOp, TxnRequest, request_op};
+use kontiki_api::rpc::{AuthRoleAddRequest, AuthenticateRequest, PutRequest, RequestOp, TxnRequest, request_op};
 use tonic::Code;
 
 use super::{Site, put};
@@ -26,6 +26,26 @@ async fn roles_count_toward_the_quota() {
     assert!((1..=12).contains(&added), "{added}");
     until("the operator sees it", || site.told("tenant list").contains("full"));
     site.told("ctl --tenant small role delete short");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_tokens_of_a_user_with_a_huge_name_count_toward_the_quota() {
+    let site = Site::start(1, &["--bcrypt-cost=4"]).await;
+    site.told("tenant create small --port --quota 1MiB");
+    let name = "x".repeat(100_000);
+    for command in [&format!("user add {name}:word"), "user add root:word", "auth enable"] {
+        site.told(&format!("ctl --tenant small {command}"));
+    }
+    let mut client = AuthClient::new(site.channel("small", 0));
+    let mut log_in = async |name: &str| {
+        client.authenticate(AuthenticateRequest { name: name.to_owned(), password: "word".to_owned() }).await
+    };
+    let mut tokens = 0;
+    for _ in 0..30 {
+        tokens += usize::from(log_in(&name).await.is_ok());
+    }
+    assert!((1..=12).contains(&tokens), "{tokens}");
+    log_in("root").await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -116,9 +116,9 @@ impl AuthCommand {
             AuthCommand::RoleGrantPermission { permission, .. } => {
                 OVERHEAD + permission.range.key.len() + permission.range.range_end.len()
             }
-            // The clients of a full store must still be able to log in and delete keys, and tokens expire.
-            AuthCommand::IssueToken { .. }
-            | AuthCommand::Enable
+            // Each token holds the name. Ordinary users must be able to log in to a full store and delete keys.
+            AuthCommand::IssueToken { user, .. } => user.len().saturating_sub(OVERHEAD),
+            AuthCommand::Enable
             | AuthCommand::Disable
             | AuthCommand::UserDelete { .. }
             | AuthCommand::UserChangePassword { .. }
