@@ -63,11 +63,10 @@ async fn a_full_tenant_is_compacted_when_an_api_server_tries_to() {
     }
     site.told("ctl --tenant small del object --prefix");
 
-    for key in ["other", "other", "compact_rev_key"] {
+    for key in ["other", "compact_rev_key"] {
         assert_eq!(write_in_txn(key).await.unwrap_err().code(), Code::ResourceExhausted);
     }
     site.told("ctl --tenant small get object0 --rev 2");
-    assert_eq!(write_in_txn("compact_rev_key").await.unwrap_err().code(), Code::ResourceExhausted);
+    wait_for(async || write_in_txn("compact_rev_key").await.map_err(|status| status.to_string())).await;
     site.refuses("ctl --tenant small get object0 --rev 2", "compacted");
-    wait_for(async || put(&small, "key", "value").await.map_err(|status| status.to_string())).await;
 }

@@ -29,7 +29,8 @@ pub(crate) async fn txn(server: &Server, request: rpc::TxnRequest) -> Result<rpc
         return read(server, request, reads, short).await;
     }
     let nested_reads = (!writes(&request)).then(|| request.clone());
-    let is_compaction = begins_compaction(&request);
+    // The default tenant stays full until an operator acts, as in etcd.
+    let is_compaction = server.tenant.is_some() && begins_compaction(&request);
     let applied = match (server.propose_in_turn(Command::Txn(request), is_long).await, nested_reads) {
         // Nothing was written, so the transaction can be carried out again, where there is more room.
         (Err(StoreError::Operation(OperationError::AnswerTooLarge)), Some(request)) => {
