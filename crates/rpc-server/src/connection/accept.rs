@@ -24,8 +24,8 @@ const REFUSED_PAUSE: Duration = Duration::from_millis(5);
 const REFUSED_PAUSE_MAX: Duration = Duration::from_secs(1);
 /// Such failures are logged at most once in this time, and so are connections beyond a limit.
 const REFUSED_LOG_INTERVAL: Duration = Duration::from_secs(10);
-const TOO_MANY: &str = "check for clients that leak connections. The connection limit also depends on the open file \
-                        limit, which you can raise with LimitNOFILE or ulimit -n";
+const TOO_MANY: &str = "check for clients that leak connections. The connection limit depends on the open file \
+                        limit (LimitNOFILE or ulimit -n) and, in the etcd store, on --max-connections";
 const TOO_MANY_OF_ONE: &str = "check for a client at this address that leaks connections, or raise \
                                --max-connections-per-address";
 /// The first byte of every TLS connection: the type of a handshake record.
