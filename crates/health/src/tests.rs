@@ -73,6 +73,8 @@ fn a_group_that_not_all_writes_need_stops_only_its_keys() {
     let range =
         |voters: [usize; 3]| Group { voters: voters.into(), removed_voters: 0, is_vital: false, is_confirmed: None };
     seen.groups.extend([range([0, 1, 2]), range([0, 3, 4])]);
+    assert!(judge(&seen).to_string().starts_with("Writes to some tenants have stopped. Start m4 or m5."));
+    seen.product = crate::Product::Sharded;
     assert!(judge(&seen).to_string().starts_with("Writes to some keys have stopped. Start m4 or m5."));
 }
 

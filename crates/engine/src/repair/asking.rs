@@ -532,7 +532,7 @@ mod tests {
         asked.answered(NodeId(2), held(9, None), false, None, None);
         asked.answered(NodeId(3), compacted(5, false), false, None, None);
         asked.answered(NodeId(4), compacted(5, true), false, None, None);
-        let healthy = "has its state but has not delivered a snapshot yet";
+        let healthy = "has an intact state but has not sent a snapshot yet";
         assert_eq!(asked.said(missing), format!("n2 {healthy}, n3 {healthy}, n4 has lost its state"));
     }
 

@@ -21,7 +21,7 @@ fn wrong_flags_are_refused_before_anything_is_written() {
         (&format!("--peer-listen={own}"), "choose different ports"),
         (&store.join(), "lists only this store"),
         (&store.join().replace("127.0.0.1", "localhost"), "lists only this store"),
-        (&format!("--join=https://{taken}"), "https needs --cert-file"),
+        (&format!("--join=https://{taken}"), "requires --cert-file"),
         ("--cert-file=a", "--cert-file needs --key-file"),
         ("--trusted-ca-file=a", "needs --cert-file"),
         ("--peer-key-file=a", "needs --peer-cert-file"),

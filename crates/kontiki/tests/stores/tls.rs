@@ -30,7 +30,7 @@ async fn only_stores_with_the_right_certificates_join() {
         [(&other_clients, &clients), (&other_peers, &peers)].map(|(own, trusted)| [&own[..2], &trusted[2..]].concat());
     for (flags, expected) in [
         (words(&[&join]), "the store at that address uses TLS, but this store does not"),
-        (words(&[&join, &clients]), "uses TLS for other stores"),
+        (words(&[&join, &clients]), "uses TLS for connections from other stores"),
         (words(&[&join, &other_clients, &peers]), "Check --cert-file"),
         (words(&[&join, &untrusted_clients, &peers]), "Check --cert-file"),
         (words(&[&join, &clients, &other_peers]), "Check --peer-cert-file"),
@@ -40,7 +40,7 @@ async fn only_stores_with_the_right_certificates_join() {
     }
     let plain = Store::ready(&[]);
     second.refuses(&words(&[&[plain.join()], &clients]), "this store uses TLS, but the store at that address does not");
-    second.refuses(&words(&[&[plain.join()], &peers]), "this store uses TLS for other stores");
+    second.refuses(&words(&[&[plain.join()], &peers]), "this store uses TLS for connections from other stores");
 
     second.start(&words(&[&join, &clients, &peers]));
     second.until_ready();

@@ -156,7 +156,7 @@ mod tests {
         assert_eq!(read("A.example:1", false).as_deref(), Ok("http://a.example:1"));
         assert_eq!(read("tikv://[::1]:1", true).as_deref(), Ok("https://[::1]:1"));
         for (text, tls, words) in [
-            ("https://a:1", false, "needs --cert-file"),
+            ("https://a:1", false, "requires --cert-file"),
             ("http://a:1", true, "TLS-only"),
             ("unix://a", false, "expected host:port"),
             ("a", false, "the port is missing"),

@@ -116,7 +116,7 @@ fn what_was_left_is_named_by_its_owner_in_this_order() {
              version of Kontiki. Use a different --data-dir, or move data/member away if you do not need its contents"
         )
     };
-    let log = "data directory data is new, but logs already contains a member's write-ahead log \
+    let log = "data directory data is not initialized, but logs already contains a member's write-ahead log \
         (logs/00000000000000000001.log): set --data-dir to that member's data directory, or use an empty --wal-dir \
         to start a new member";
     let inside = "--data-dir data is the `member` subdirectory of a data directory (found data/state/state.redb). Use \

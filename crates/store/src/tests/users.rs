@@ -202,7 +202,7 @@ async fn a_signed_token_needs_no_entry() {
 fn options_of_tokens_that_make_no_sense_are_refused_in_words() {
     let mut cluster = Cluster::empty();
     for (token, expected) in [
-        ("", "--auth-token=: use `simple` or `jwt,sign-method=…`"),
+        ("", "--auth-token=: the token type is missing; use `simple` or `jwt,sign-method=…`"),
         ("magic,a=b", "--auth-token=magic,a=b: unknown token type `magic`; use `simple` or `jwt,…`"),
         ("jwt", "--auth-token=jwt: sign-method is missing"),
     ] {

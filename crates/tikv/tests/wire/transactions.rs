@@ -130,7 +130,7 @@ async fn refusals_have_the_fields_that_clients_read() {
     (request.mutations[0].op, request.mutations[0].assertion, request.assertion_level) = (0, 2, 2);
     assert_eq!(refusal(request.clone()).await.assertion_failed.unwrap().assertion(), Assertion::NotExist);
     request.for_update_ts = request.start_version;
-    assert!(refusal(request.clone()).await.abort.contains("0 pessimistic actions"));
+    assert!(refusal(request.clone()).await.abort.contains("pessimistic actions: 0"));
     request.pessimistic_actions = vec![1];
     request.for_update_ts_constraints.push(prewrite_request::ForUpdateTsConstraint { index: 1, ..Default::default() });
     assert!(refusal(request).await.abort.contains("mutation 1"));

@@ -257,7 +257,7 @@ async fn a_store_that_has_lost_its_key_writes_nothing_in_the_clear_and_is_named(
     let Operated { mut stores, terminal, client } = cluster;
     stores[2].end(rustix::process::Signal::TERM);
     stores[2].start(&flags("c")[..3].iter().map(String::as_str).collect::<Vec<_>>());
-    terminal.until("", |status| status.to_string().contains("Store 3 has no --backup-age-key-file")).await;
+    terminal.until("", |status| status.to_string().contains("store 3 has no --backup-age-key-file")).await;
     terminal.text("zones --prefer c").await;
     terminal.until("", |status| status["placement"]["leader"] == 3).await;
     commit(&client, &[("k", "v")]).await;
