@@ -160,7 +160,7 @@ mod tests {
             ("http://a:1", true, "TLS-only"),
             ("unix://a", false, "expected host:port"),
             ("a", false, "the port is missing"),
-            ("a:99999", false, "not a port"),
+            ("a:99999", false, "not a valid port"),
             (":1", false, "the host is missing"),
             ("a,b\u{1b}:1", false, "a,b\\u{1b}:1: the host is not a valid"),
         ] {

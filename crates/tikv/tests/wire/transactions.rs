@@ -133,7 +133,7 @@ async fn refusals_have_the_fields_that_clients_read() {
     assert!(refusal(request.clone()).await.abort.contains("pessimistic actions: 0"));
     request.pessimistic_actions = vec![1];
     request.for_update_ts_constraints.push(prewrite_request::ForUpdateTsConstraint { index: 1, ..Default::default() });
-    assert!(refusal(request).await.abort.contains("mutation 1"));
+    assert!(refusal(request).await.abort.contains("mutation index 1"));
 
     let start = locked(wire, &["b"]).await;
     assert_eq!(status(wire, "b", start, start + ((MINUTE + 1) << 18)).await.action(), Action::TtlExpireRollback);
