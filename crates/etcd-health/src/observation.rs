@@ -75,7 +75,7 @@ pub fn observation(members: &[Sighting<'_>], is_listed: bool, facts: &Facts, fin
     let tenant_groups = tenants::moving(informed.iter().copied()).into_keys().map(tenant_group);
     // With fewer reports, the leader could be a member that was not asked.
     let are_leaderless = is_listed
-        && informed.iter().all(|status| tenants::has_leaderless(status))
+        && tenants::have_no_leader(&informed)
         && 2 * informed.iter().filter(|status| !status.is_learner).count() > group.voters.len();
     let leaderless = are_leaderless.then(|| kontiki_health::Trouble {
         stops_writes: true,

@@ -1,6 +1,6 @@
 //! What a member's status says about the other tenants.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use kontiki_etcd_health::messages::TENANTS;
 use kontiki_etcd_health::tenants::{Moving, leaderless_error};
@@ -11,8 +11,8 @@ use kontiki_store::tenants::Host;
 #[derive(Debug, Default)]
 pub(crate) struct TenantStatus {
     troubles: Vec<String>,
-    /// The number of tenants without a leader.
-    leaderless: u64,
+    /// The names of the tenants without a leader.
+    leaderless: BTreeSet<String>,
     voter_sets: BTreeMap<Vec<u64>, u64>,
 }
 
@@ -29,11 +29,12 @@ impl TenantStatus {
             troubles.push(format!("{TENANTS}cannot serve {} of the tenants", figures.troubled));
         }
         // A short election is no trouble, so a tenant must lack a leader at two looks in a row.
-        let leaderless = self.leaderless.min(figures.leaderless);
-        if leaderless > figures.troubled && directory.leader.is_some() {
-            troubles.push(leaderless_error(leaderless));
+        let leaderless = if figures.leaderless > 0 { host.leaderless_names() } else { BTreeSet::new() };
+        let lasting: BTreeSet<&str> = leaderless.intersection(&self.leaderless).map(String::as_str).collect();
+        if lasting.len() as u64 > figures.troubled && directory.leader.is_some() {
+            troubles.push(leaderless_error(&lasting));
         }
-        TenantStatus { troubles, leaderless: figures.leaderless, voter_sets: figures.voter_sets }
+        TenantStatus { troubles, leaderless, voter_sets: figures.voter_sets }
     }
 
     /// The errors for the member's status.

@@ -289,9 +289,13 @@ fn the_cluster_tolerates_only_as_many_failures_as_its_most_vulnerable_tenant() {
 
 #[test]
 fn tenants_are_down_only_if_no_member_sees_their_leader() {
-    let error = kontiki_etcd_health::tenants::leaderless_error(2);
-    let mut facts = facts((1..=3).map(|id| answer(id, |status| status.errors.push(error.clone()))).collect());
+    let missing = |id, name| {
+        answer(id, |status| status.errors.push(kontiki_etcd_health::tenants::leaderless_error(&[name].into())))
+    };
+    let mut facts = facts((1..=3).map(|id| missing(id, "shop")).collect());
     assert_eq!(judge(&facts).verdict.state.word(), "down");
+    facts.answers[0] = missing(1, "bank");
+    assert_eq!(judge(&facts).verdict.state.word(), "degraded");
     facts.answers[0] = answer(1, |_| ());
     assert_eq!(judge(&facts).verdict.state.word(), "degraded");
 }

@@ -264,6 +264,7 @@ impl Host {
             spawn: options.spawn,
             engine: Box::new(EngineHandle { inbox: Arc::clone(&inbox), orders: orders.clone() }),
             timings: Arc::new(Timings::default()),
+            repairs: AtomicU64::new(0),
             memory_bytes_max: options.memory_bytes_max,
             idle_timeout_ms: options.idle_timeout_ms,
             open_after_write: options.open_after_write,

@@ -92,10 +92,13 @@ impl Host {
     }
 
     fn count_requests(&self) {
+        let now_ms = self.site.environment.clock.time_of_day_ms();
         for slot in self.slots().values() {
             let mut shared = slot.shared();
             shared.replica.recent_requests = shared.replica.requests - shared.counted_requests;
             shared.counted_requests = shared.replica.requests;
+            let leads = shared.replica.leader == Some(self.site.identity.member_id);
+            shared.backups.note_leadership(leads, now_ms);
         }
     }
 }

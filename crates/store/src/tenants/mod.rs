@@ -20,11 +20,14 @@
 //! | `slot` | what that state machine shares with its clients |
 //! | `site` | what all slots share |
 //! | `files` | the directory of one tenant |
+//! | `usage` | what monitoring reads about each tenant |
+//! | `backup_age` | how far a tenant's backups lag behind its data |
 //! | `leaders` | spreads the leaderships over the members |
 //!
 //! This module is internal to the program `kontiki`: its items can change in any version.
 
 mod admin;
+mod backup_age;
 mod backups;
 mod copying;
 mod error;
@@ -42,10 +45,12 @@ mod site;
 mod slot;
 mod tenancy;
 mod unfinished;
+mod usage;
 
 pub use crate::backup_tokens::{BackupToken, BackupTokens};
 pub use crate::catalog::{Limits, NAME_BYTES_MAX, Record, State, lineage};
 pub use admin::{Change, Port, Replace, Which};
+pub use backup_age::{BackupAge, BackupSurvey};
 pub use error::{TenantError, check_name};
 pub use host::{Figures, Host, HostOptions, HostParts, Tenant};
 pub use machine::TenantMachine;
@@ -54,3 +59,4 @@ pub use site::{MEMORY_BYTES_DEFAULT, Spawn, Template};
 pub use slot::Replica;
 pub use tenancy::Tenants;
 pub(crate) use tenancy::{Router, attach};
+pub use usage::{DiskCondition, Usage};

@@ -125,6 +125,8 @@ pub(super) struct Site {
     pub spawn: Spawn,
     pub engine: Box<dyn SharedEngine>,
     pub timings: Arc<Timings>,
+    /// How often a tenant's corrupt data was repaired.
+    pub repairs: AtomicU64,
     pub memory_bytes_max: Arc<AtomicU64>,
     pub idle_timeout_ms: Arc<AtomicU64>,
     pub open_after_write: Duration,

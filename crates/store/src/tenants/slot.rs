@@ -13,6 +13,7 @@ use kontiki_transport::PeerStatistics;
 use kontiki_world::before;
 use tokio::sync::{Notify, watch};
 
+use super::backup_age::BackupTracker;
 use super::error::TenantError;
 use super::files::{Files, OpenError};
 use super::site::Site;
@@ -114,6 +115,7 @@ pub(super) struct Shared {
     pub promoted: Option<NodeId>,
     /// [`Replica::requests`] when [`Replica::recent_requests`] was last computed.
     pub counted_requests: u64,
+    pub backups: BackupTracker,
 }
 
 /// A tenant at this member.
