@@ -3,6 +3,9 @@
 # The rules work whatever the name of the scrape job is, since they look for metrics that only Kontiki and etcd have. If some jobs
 # must not raise alerts, replace `job!=""` everywhere:  sed -i 's/job!=""/job=~"store|etcd"/' alerts.yaml
 #
+# The alerts about requests, proposals, leaders, latency and database size that etcd also has cover only the default tenant. See
+# docs/etcd/tenants/coverage.md.
+#
 # Alerts whose names begin with etcd have the same names as etcd's standard alerts. The `runbook` annotation is the path of the
 # page in Kontiki's manual that says what to do.
 groups:
@@ -274,6 +277,42 @@ groups:
           summary: "A tenant has reached its quota and is rejecting writes."
           description: "Job {{ $labels.job }}: compact the history of tenant {{ $labels.tenant }}, or raise its quota with `kontiki tenant set`."
           runbook: "docs/etcd/tenants.md"
+      # A full tenant has the alert above. A quota of zero means that the tenant has none.
+      - alert: kontikiTenantQuotaLowSpace
+        expr: |
+          100 * max by (job, tenant) (kontiki_tenant_size_bytes{job!=""} / (kontiki_tenant_quota_bytes{job!=""} > 0)) > 80
+          unless on (job, tenant) kontiki_tenant_full{job!=""} > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A tenant has used more than 80% of its quota. Its writes are rejected when the quota is reached."
+          description: "Job {{ $labels.job }}: tenant {{ $labels.tenant }} has used {{ $value | humanize }}% of its quota. Compact its history, or raise the quota with `kontiki tenant set`."
+          runbook: "docs/etcd/tenants.md"
+      # Only the member that backs up a tenant reports its lag. The lag of an unchanged tenant is zero, however old its backup is.
+      - alert: kontikiTenantBackupTooOld
+        expr: |
+          max without (instance, pod) (
+            kontiki_tenant_backup_lag_seconds{job!=""}
+              > ignoring (tenant) group_left () 2 * kontiki_backup_interval_seconds{job!=""} + 600
+          )
+        for: 10m
+        labels:
+          severity: critical
+        annotations:
+          summary: "A tenant's changes have waited for a backup for more than two backup intervals."
+          description: "Job {{ $labels.job }}: a restore of tenant {{ $labels.tenant }} from its latest backup would lose up to {{ $value | humanizeDuration }} of writes. Run `kontiki tenant show {{ $labels.tenant }}`."
+          runbook: "docs/etcd/runbooks/backup-failing.md"
+      - alert: kontikiTenantsHighFsyncDurations
+        expr: |
+          histogram_quantile(0.99, rate(kontiki_tenants_wal_fsync_duration_seconds_bucket{job!=""}[5m])) > 0.5
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The 99th percentile fsync latency of the tenants' WAL is above 500 ms."
+          description: "Job {{ $labels.job }}, member {{ $labels.instance }}: p99 fsync latency is {{ $value | humanizeDuration }}. The disk is too slow or overloaded."
+          runbook: "docs/etcd/runbooks/slow-disk.md"
       - alert: kontikiTenantBackupFailing
         expr: |
           max by (job, tenant) (kontiki_tenant_backup_failing{job!=""}) > 0
@@ -282,7 +321,7 @@ groups:
           severity: warning
         annotations:
           summary: "A tenant's backups are failing."
-          description: "Job {{ $labels.job }}: run `kontiki tenant show {{ $labels.tenant }}` against the tenant's leader to see the reason."
+          description: "Job {{ $labels.job }}: run `kontiki tenant show {{ $labels.tenant }}` to see the reason."
           runbook: "docs/etcd/runbooks/backup-failing.md"
       # The interval is zero on members without --backup-to, so these rules are quiet there. Any member's backup counts for its job.
       - alert: kontikiBackupTooOld

@@ -197,7 +197,7 @@ func (h *history) query(expression string, at time.Time) (promql.Vector, error) 
 
 // scrape reads an endpoint's metrics, and labels them as Prometheus does.
 func (h *history) scrape(endpoint, job string, at time.Time) error {
-	response, err := http.Get(endpoint + "/metrics")
+	response, err := http.Get(endpoint + "/metrics?tenants=all")
 	if err != nil {
 		return err
 	}
@@ -243,6 +243,7 @@ var unseen = map[string]bool{
 	"grpc_server_handling_seconds_bucket":   true, // --metrics=extensive
 	"kontiki_tenant_full":                   true,
 	"kontiki_tenant_backup_failing":         true,
+	"kontiki_tenant_backup_lag_seconds":     true, // --backup-to
 }
 
 func metric(from model.Metric, instance, job string) labels.Labels {

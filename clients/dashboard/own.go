@@ -66,7 +66,7 @@ func (o *own) panelsOfAnyCluster() []string {
 	for _, expressions := range o.panels {
 		for _, expression := range expressions {
 			if !strings.Contains(expression, "deriv(") && !strings.Contains(expression, "grpc_server_handling_seconds") &&
-				!strings.Contains(expression, "kontiki_backup_") {
+				!strings.Contains(expression, "_backup_") {
 				found = append(found, expression)
 			}
 		}

@@ -124,6 +124,30 @@ func backups(age int, failures, pending shape) map[string]shape {
 	}
 }
 
+// tenantQuota is a tenant that has this size and this quota.
+func tenantQuota(size, quota float64) map[string]shape {
+	return map[string]shape{
+		`kontiki_tenant_size_bytes{tenant="shop"}`:  always(size),
+		`kontiki_tenant_quota_bytes{tenant="shop"}`: always(quota),
+	}
+}
+
+// tenantBackup is a tenant whose backup is a month old. Only its leader reports the lag, and the leader changes every three minutes.
+func tenantBackup(lag float64) map[string]shape {
+	atLeader := func(value float64) shape {
+		return func(member, minute int) float64 {
+			if member != minute/3%members {
+				return absent
+			}
+			return value
+		}
+	}
+	series := backups(10, always(0), always(0))
+	series[`kontiki_tenant_backup_lag_seconds{tenant="shop"}`] = atLeader(lag)
+	series[`kontiki_tenant_backup_last_success_timestamp_seconds{tenant="shop"}`] = atLeader(float64(time.Now().AddDate(0, -1, 0).Unix()))
+	return series
+}
+
 func scenarios() []scenario {
 	const down, few, nothing = "etcdMembersDown critical", "etcdInsufficientMembers critical", "kontikiNothingScraped critical"
 	const slowSync = "etcdHighFsyncDurations "
@@ -131,6 +155,8 @@ func scenarios() []scenario {
 		return map[string]shape{`grpc_server_handled_total{` + call + `,grpc_code="Unavailable"}`: rising(perMinute)}
 	}
 	one := func(name string, value shape) map[string]shape { return map[string]shape{name: value} }
+	fullTenant := tenantQuota(100, 100)
+	fullTenant[`kontiki_tenant_full{tenant="shop"}`] = late(1, always(absent), always(1))
 	return []scenario{
 		{"a healthy cluster", nil, nil},
 		{"one member of three is down", gone(1, late(1, always(1), always(0))), []string{down}},
@@ -170,7 +196,15 @@ func scenarios() []scenario {
 		{"a disk does not answer", one("kontiki_disk_stalled", late(1, always(0), always(1))), []string{"kontikiDiskStalled critical"}},
 		{"a tenant is damaged", one("kontiki_tenants_troubled", late(1, always(0), always(1))), []string{"kontikiTenantsNotServed critical"}},
 		{"a tenant is not saved", one(`kontiki_tenant_backup_failing{tenant="shop"}`, always(1)), []string{"kontikiTenantBackupFailing warning"}},
-		{"a tenant is full", one(`kontiki_tenant_full{tenant="shop"}`, late(1, always(0), always(1))), []string{"kontikiTenantFull warning"}},
+		{"a tenant is full", fullTenant, []string{"kontikiTenantFull warning"}},
+		{"a tenant is nearly full", tenantQuota(85, 100), []string{"kontikiTenantQuotaLowSpace warning"}},
+		{"a tenant has room", tenantQuota(75, 100), nil},
+		{"a tenant has no quota", tenantQuota(85, 0), nil},
+		{"an unchanged tenant has an old backup", tenantBackup(0), nil},
+		{"a tenant's changes wait for the next backup", tenantBackup(4000), nil},
+		{"a tenant's changes have waited for three hours", tenantBackup(3 * 3600), []string{"kontikiTenantBackupTooOld critical"}},
+		{"the tenants' disk is slow", histogram("kontiki_tenants_wal_fsync_duration_seconds", "", 0.7),
+			[]string{"kontikiTenantsHighFsyncDurations warning"}},
 		{"a member was repaired", one("kontiki_mended_total", late(1, always(1), always(2))), []string{"kontikiMended warning"}},
 		{"backups are made, after failures long ago", backups(70, always(9), always(4)), nil},
 		{"the newest backup is three hours old", backups(180, always(0), always(0)), []string{"kontikiBackupTooOld critical"}},

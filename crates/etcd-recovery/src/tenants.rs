@@ -22,6 +22,7 @@ use crate::retention::{self, Expiry};
 use crate::save::{self, Snapshot};
 
 mod choice;
+mod monitored;
 
 pub use choice::{Candidate, ChoiceError, Origin, Owner, TenantBackups};
 
@@ -96,7 +97,8 @@ pub fn run(member: &dyn Member) {
             }
             if name.is_some() {
                 let Known { scheduler, saved, is_revived, .. } = tenant;
-                scheduler.poll(&Tenant { member, host: &host, record, saved, is_revived });
+                let subject = Tenant { member, host: &host, record, saved, is_revived };
+                scheduler.poll(&monitored::Monitored { host: &host, id: subject.record.id, subject });
             }
         }
     }

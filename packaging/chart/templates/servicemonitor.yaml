@@ -12,5 +12,6 @@ spec:
       app.kubernetes.io/component: members
   endpoints:
     - port: metrics
+      params: { tenants: [all] }
       interval: {{ .Values.serviceMonitor.interval | quote }}
 {{- end }}

@@ -165,7 +165,7 @@ async fn rare<C: Codec>(server: &Arc<Server>, method: Method, body: Bytes) -> Re
         Method::RoleDelete => respond!(C, server, method, body, auth::role_delete),
         Method::RoleGrantPermission => respond!(C, server, method, body, auth::role_grant_permission),
         Method::RoleRevokePermission => respond!(C, server, method, body, auth::role_revoke_permission),
-        Method::HealthCheck => C::encode(&health::check(C::decode(body)?)?),
+        Method::HealthCheck => C::encode(&health::check_at(server, C::decode(body)?)?),
         Method::Lock => respond!(C, server, method, body, lock::lock),
         Method::Unlock => respond!(C, server, method, body, lock::unlock),
         Method::Campaign => respond!(C, server, method, body, election::campaign),

@@ -11,6 +11,7 @@ use kontiki_world::platform;
 use tonic::Code;
 
 use super::registry::HANDLING_BOUNDS;
+use super::tenants::{self, Listed};
 use super::text::Text;
 use super::{CODES, Check, Metrics};
 use crate::methods::{METHODS, Method};
@@ -26,15 +27,21 @@ pub(crate) struct Sources<'s> {
     pub(crate) state: Option<State>,
     /// True for the store of a tenant, whose clients see nothing of the process.
     pub(crate) is_tenant: bool,
+    pub(crate) listed: Listed,
 }
 
 /// Writes all metrics.
 pub(crate) fn render(sources: &Sources<'_>) -> String {
-    let Sources { metrics, store, versions, features, state, is_tenant } = *sources;
+    let Sources { metrics, store, versions, features, state, is_tenant, listed } = *sources;
     let mut text = Text::default();
     let (status, mut statistics) = (store.status(), store.statistics());
     if is_tenant {
         statistics.log_bytes = 0; // all tenants share the log
+    }
+    // The store of a tenant has no tenants, so its clients learn nothing about their neighbours.
+    let host = store.tenants().and_then(|tenants| tenants.running());
+    if let Some(host) = &host {
+        tenants::include_in(&mut statistics, host);
     }
     role(&mut text, &status);
     if let Some(state) = state {
@@ -62,8 +69,8 @@ pub(crate) fn render(sources: &Sources<'_>) -> String {
     if !is_tenant {
         process(&mut text);
     }
-    if let Some(host) = store.tenants().and_then(|tenants| tenants.running()) {
-        super::tenants::write(&mut text, &host);
+    if let Some(host) = &host {
+        tenants::write(&mut text, host, listed, store.backups().interval_ms.load(Relaxed) > 0);
     }
     text.finish()
 }

@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 use kontiki_rpc_server::ConnectionCounters;
 use tonic::Code;
 
+pub(crate) use self::tenants::Listed;
 use crate::methods::{Kind, METHOD_COUNT, Method};
 use crate::share::Share;
 use registry::HANDLING_BOUNDS;

@@ -2,14 +2,25 @@
 
 use kontiki_api::health::health_check_response::ServingStatus;
 use kontiki_api::health::{HealthCheckRequest, HealthCheckResponse};
+use kontiki_etcd_health::tenants::TENANTS_SERVICE;
 use tonic::Status;
 
 use crate::grpc::{self, MessageReader, ResponseStream};
 use crate::metrics;
 use crate::services::exchange::only_request;
+use crate::shared::Server;
+
+/// Adds a service that exists only for clients of the default tenant, in a cluster that has other tenants.
+pub(crate) fn check_at(server: &Server, request: HealthCheckRequest) -> Result<HealthCheckResponse, Status> {
+    let host = || server.store.tenants().and_then(|tenants| tenants.running());
+    if request.service == TENANTS_SERVICE && host().is_some_and(|host| host.serves_tenants()) {
+        return Ok(HealthCheckResponse { status: ServingStatus::Serving as i32 });
+    }
+    check(request)
+}
 
 /// Only the empty service name exists. It means the whole server.
-pub(crate) fn check(request: HealthCheckRequest) -> Result<HealthCheckResponse, Status> {
+fn check(request: HealthCheckRequest) -> Result<HealthCheckResponse, Status> {
     if request.service.is_empty() {
         Ok(HealthCheckResponse { status: ServingStatus::Serving as i32 })
     } else {

@@ -14,6 +14,8 @@ mod probes;
 mod reading;
 mod responses;
 mod sample;
+mod scrape;
+mod tenant_activity;
 mod tenants;
 mod websocket;
 
@@ -21,12 +23,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
-use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header};
-use kontiki_etcd_health::judge::judge;
-use kontiki_rpc_server::{Body, gzip, metrics};
+use http::{HeaderMap, Method, Request, Response, StatusCode, header};
+use kontiki_rpc_server::Body;
 
 use crate::arrival::ListenerKind;
-use crate::metrics::exposition::{self, Sources};
 #[cfg(feature = "console")]
 use crate::options::Console;
 use crate::shared::Server;
@@ -71,7 +71,7 @@ async fn route(server: &Arc<Server>, listener_kind: ListenerKind, request: Reque
         (path, ListenerKind::Clients | ListenerKind::Http) if path == "/tenants" || path.starts_with("/tenants/") => {
             Box::pin(tenants::serve(server, request)).await
         }
-        ("/metrics", _) => exposition_of(server, request.headers(), request.uri().query()).await,
+        ("/metrics", _) => scrape::serve(server, request.headers(), request.uri().query().unwrap_or("")).await,
         ("/health", _) => probes::health(server, request.method(), request.uri().query().unwrap_or("")).await,
         ("/prestop", _) => probes::prestop(server, request.method()).await,
         ("/version", ListenerKind::Clients | ListenerKind::Http) => only_get(request.method(), || version(server)),
@@ -136,35 +136,10 @@ fn version(server: &Server) -> Response<Body> {
     json(StatusCode::OK, body)
 }
 
-/// The metrics, compressed if the client accepts that, as Prometheus does.
-async fn exposition_of(server: &Server, headers: &HeaderMap, query: Option<&str>) -> Response<Body> {
-    // With a member down, the verdict takes a second. Who does not need it can leave it out.
-    let state = match query {
-        Some("verdict=no") => None,
-        _ if server.tenant.is_some() => None,
-        _ => Some(judge(&Box::pin(health::facts(server)).await).verdict.state),
-    };
-    let Server { metrics, store, settings, .. } = server;
-    let (versions, features) = (&settings.versions, &settings.features);
-    let text =
-        exposition::render(&Sources { metrics, store, versions, features, state, is_tenant: server.tenant.is_some() });
-    let packs = gzip::is_accepted(headers);
-    let body = if packs { Body::from(Bytes::from(gzip::pack(text.as_bytes(), Vec::new()))) } else { Body::from(text) };
-    let mut response = Response::new(body);
-    if packs {
-        response.headers_mut().insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
-    }
-    let kind = HeaderValue::from_static(metrics::CONTENT_TYPE);
-    response.headers_mut().insert(header::CONTENT_TYPE, kind);
-    // The doctor compares clocks by this header. After the clock was set back, hyper would keep sending its former date.
-    if let Ok(date) = HeaderValue::try_from(httpdate::fmt_http_date(std::time::SystemTime::now())) {
-        response.headers_mut().insert(header::DATE, date);
-    }
-    response
-}
-
 #[cfg(test)]
 mod tests {
+    use http::HeaderValue;
+
     use super::*;
 
     #[test]

@@ -166,7 +166,7 @@ async fn run(server: &Server, check: Check) -> Result<(), String> {
 }
 
 /// The values of a query parameter. It may have no value (`?verbose`) and may occur several times.
-fn values<'a>(query: &'a str, name: &'a str) -> impl Iterator<Item = &'a str> {
+pub(super) fn values<'a>(query: &'a str, name: &'a str) -> impl Iterator<Item = &'a str> {
     query.split('&').filter_map(move |pair| {
         let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
         (key == name).then_some(value)

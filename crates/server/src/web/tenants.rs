@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 use tonic::Status;
 
 use super::responses::json as json_response;
-use super::{gateway, gateway_error, health};
+use super::{gateway, gateway_error, health, tenant_activity};
 use crate::access;
 use crate::arrival::CommonName;
 use crate::errors;
@@ -153,7 +153,11 @@ async fn answer(server: &Arc<Server>, request: Request<Body>) -> Result<Value, S
         let request = format!("{} {}", head.method, head.uri.path());
         tracing::info!(tenant = record.name, request, "changed a tenant");
     }
-    Ok(show_with_access(server, &host, &record, head.extensions.get::<CommonName>().is_some()))
+    let mut shown = show_with_access(server, &host, &record, head.extensions.get::<CommonName>().is_some());
+    if head.method == Method::GET {
+        tenant_activity::add(server, &host, &mut shown);
+    }
+    Ok(shown)
 }
 
 async fn find(host: &Host, name: &str) -> Result<Arc<Record>, Status> {
@@ -188,7 +192,10 @@ async fn list(server: &Server, host: Option<&Host>) -> Result<Value, Status> {
     host.catch_up().await.map_err(errors::tenant)?;
     let (mut records, members) = (host.records(), server.store.members());
     records.sort_by(|one, other| (&one.name, other.created_ms).cmp(&(&other.name, one.created_ms)));
-    Ok(json!({ "tenants": records.iter().map(|record| show(host, record, &members)).collect::<Vec<_>>() }))
+    let mut list = json!({});
+    list["tenants"] = records.iter().map(|record| show(host, record, &members)).collect();
+    tenant_activity::add(server, host, &mut list);
+    Ok(list)
 }
 
 /// A tenant's record, and what this member has of it. As in the gateway, IDs are texts.

@@ -34,7 +34,8 @@ async fn what_dashboard_and_alerts_ask_for_is_there() {
             }
             if metric.starts_with("kontiki_tenant") {
                 // These members have no tenants.
-                assert!(metric_families().into_iter().any(|family| family.name == metric), "there is no {metric}");
+                let name = metric.strip_suffix("_bucket").unwrap_or(&metric);
+                assert!(metric_families().into_iter().any(|family| family.name == name), "there is no {metric}");
                 continue;
             }
             check(&shown, &metric, &labels, &expression);

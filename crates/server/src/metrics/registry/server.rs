@@ -1,7 +1,7 @@
 //! Metrics of the member and its clients.
 
 use super::family::MetricKind::{Counter, Gauge, Histogram};
-use super::family::{FROM_0_0001_BY_20, HANDLING_BOUNDS, MetricFamily, noted, same};
+use super::family::{FROM_0_001_BY_14, FROM_0_0001_BY_20, HANDLING_BOUNDS, MetricFamily, noted, same};
 
 pub(super) static SERVER: &[MetricFamily] = &[
     same("etcd_server_has_leader", Gauge, &[], "Whether or not a leader exists. 1 is existence, 0 is not."),
@@ -289,7 +289,7 @@ pub(super) static OURS: &[MetricFamily] = &[
         Counter,
         &["tenant"],
         "Total number of requests throttled by a tenant's limits, for the ten tenants with the most throttled \
-         requests.",
+         requests, or for all tenants with ?tenants=all.",
     ),
     same(
         "kontiki_tenants_moving",
@@ -316,25 +316,61 @@ pub(super) static OURS: &[MetricFamily] = &[
         "kontiki_tenant_recent_requests",
         Gauge,
         &["tenant"],
-        "Number of requests in the most recent ten-second interval, for the ten busiest tenants.",
+        "Number of requests in the most recent ten-second interval, for the ten busiest tenants, or for all tenants \
+         that had requests with ?tenants=all.",
     ),
     same(
         "kontiki_tenant_backup_failing",
         Gauge,
         &["tenant"],
-        "1 for each tenant whose last backup failed. At most ten tenants are reported.",
+        "1 for each tenant whose last backup failed. At most ten tenants are reported without ?tenants=all.",
     ),
     same(
         "kontiki_tenant_full",
         Gauge,
         &["tenant"],
-        "1 for each tenant that has reached its storage quota. At most ten tenants are reported.",
+        "1 for each tenant that has reached its storage quota. At most ten tenants are reported without ?tenants=all.",
     ),
     same(
         "kontiki_tenant_size_bytes",
         Gauge,
         &["tenant"],
-        "Size of a tenant's data in bytes, for the ten largest tenants.",
+        "Size of a tenant's data in bytes, for the ten largest tenants and the ten closest to their quota, or for all \
+         tenants with ?tenants=all.",
+    ),
+    same(
+        "kontiki_tenant_quota_bytes",
+        Gauge,
+        &["tenant"],
+        "Storage quota of a tenant in bytes, or 0 if it has none, for the same tenants as kontiki_tenant_size_bytes.",
+    ),
+    same(
+        "kontiki_tenant_requests_total",
+        Counter,
+        &["tenant"],
+        "Total number of a tenant's requests that this member has received, for the ten tenants with the most \
+         requests, or for all tenants with ?tenants=all.",
+    ),
+    same(
+        "kontiki_tenant_backup_lag_seconds",
+        Gauge,
+        &["tenant"],
+        "Upper bound on how long a tenant's changes have been waiting for a scheduled backup, or 0 if the latest \
+         backup is current. Reported by the member that backs up the tenant, for the ten tenants with the highest \
+         lag, or for all tenants with ?tenants=all.",
+    ),
+    same(
+        "kontiki_tenant_backup_last_success_timestamp_seconds",
+        Gauge,
+        &["tenant"],
+        "Unix time of a tenant's latest scheduled backup, or 0 if none is known, for the same tenants as \
+         kontiki_tenant_backup_lag_seconds.",
+    ),
+    same(
+        "kontiki_tenants_wal_fsync_duration_seconds",
+        Histogram(&FROM_0_001_BY_14),
+        &[],
+        "Time to write and fsync the write-ahead log shared by the tenants.",
     ),
     same("kontiki_log_bytes", Gauge, &[], "Size of the write-ahead log on disk, in bytes."),
     same(

@@ -1,0 +1,76 @@
+//! `/metrics`: reads the query, and sends the text, compressed if the client accepts that, as Prometheus does.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use http::{HeaderMap, HeaderValue, Response, StatusCode, header};
+use kontiki_etcd_health::judge::judge;
+use kontiki_health::State;
+use kontiki_rpc_server::{Body, gzip, metrics};
+use tokio::sync::Semaphore;
+
+use super::health;
+use super::probes::values;
+use super::responses::text;
+use crate::metrics::Listed;
+use crate::metrics::exposition::{self, Sources};
+use crate::shared::Server;
+
+/// A scrape of all tenants needs no login and can have many megabytes, so a process renders one at a time.
+static FULL_SCRAPES: Semaphore = Semaphore::const_new(1);
+
+pub(super) async fn serve(server: &Arc<Server>, headers: &HeaderMap, query: &str) -> Response<Body> {
+    let listed = match values(query, "tenants").last() {
+        None | Some("top") => Listed::Top,
+        Some("all") => Listed::All,
+        Some(_) => {
+            return text(StatusCode::BAD_REQUEST, "invalid query parameter: expected tenants=all or tenants=top\n");
+        }
+    };
+    let is_tenant = server.tenant.is_some();
+    // With a member down, the health check takes a second. A client that does not need it can leave it out.
+    let state = if is_tenant || values(query, "verdict").any(|value| value == "no") {
+        None
+    } else {
+        Some(judge(&Box::pin(health::facts(server)).await).verdict.state)
+    };
+    let packs = gzip::is_accepted(headers);
+    let body = if listed == Listed::All && !is_tenant {
+        let turn = FULL_SCRAPES.acquire().await;
+        let server = Arc::clone(server);
+        // This would delay the requests that share a thread with it.
+        let rendering = tokio::task::spawn_blocking(move || {
+            let _turn = turn;
+            render(&server, state, listed, packs)
+        });
+        match rendering.await {
+            Ok(body) => body,
+            Err(_) => return text(StatusCode::SERVICE_UNAVAILABLE, "the member is stopping\n"),
+        }
+    } else {
+        render(server, state, listed, packs)
+    };
+    let mut response = Response::new(Body::from(body));
+    if packs {
+        response.headers_mut().insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+    }
+    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(metrics::CONTENT_TYPE));
+    // The doctor compares clocks by this header. After the clock was set back, hyper would keep sending its former date.
+    if let Ok(date) = HeaderValue::try_from(httpdate::fmt_http_date(std::time::SystemTime::now())) {
+        response.headers_mut().insert(header::DATE, date);
+    }
+    response
+}
+
+fn render(server: &Server, state: Option<State>, listed: Listed, packs: bool) -> Bytes {
+    let text = exposition::render(&Sources {
+        metrics: &server.metrics,
+        store: &server.store,
+        versions: &server.settings.versions,
+        features: &server.settings.features,
+        state,
+        is_tenant: server.tenant.is_some(),
+        listed,
+    });
+    if packs { gzip::pack(text.as_bytes(), Vec::new()).into() } else { text.into() }
+}
