@@ -145,6 +145,15 @@ impl Connection {
         }
     }
 
+    /// Whether this connection leads to the default tenant of a cluster that has other tenants.
+    pub async fn has_other_tenants(&self) -> bool {
+        let check = async |service: &str| {
+            HealthClient::new(self.channel.clone()).check(HealthCheckRequest { service: service.into() }).await.is_ok()
+        };
+        // A proxy may call every service healthy.
+        check(kontiki_etcd_health::tenants::TENANTS_SERVICE).await && !check("no.Service").await
+    }
+
     /// Sends this token with each call.
     pub fn use_token(&self, token: &str) -> Result<(), Failure> {
         self.token.set(token)

@@ -35,6 +35,9 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// gRPC servers close connections whose clients send pings more often than this.
 const KEEPALIVE_TIME_MIN: Duration = Duration::from_secs(10);
 
+/// The longest time for which a command is delayed to find out whether the cluster has tenants.
+const TENANTS_TIMEOUT: Duration = Duration::from_secs(3);
+
 /// What a command needs to talk to a cluster.
 pub struct Context {
     pub settings: Settings,
@@ -224,6 +227,28 @@ impl Context {
                 Some(refusal) => Trouble::refused(text, refusal),
                 None => Trouble::away(text),
             }
+        })
+    }
+
+    /// Whether calls go to the default tenant of a cluster that has other tenants. False if no member tells in time.
+    pub fn leaves_out_tenants(&self) -> LocalBoxFuture<'_, bool> {
+        Box::pin(async move {
+            if self.settings.tenant.is_some() {
+                return false;
+            }
+            let last = self.last.borrow().clone();
+            let ask = async {
+                if let Some(connection) = last {
+                    return connection.has_other_tenants().await;
+                }
+                for endpoint in &self.settings.endpoints {
+                    if let Ok(connection) = self.dial(endpoint).await {
+                        return connection.has_other_tenants().await;
+                    }
+                }
+                false
+            };
+            timeout(TENANTS_TIMEOUT, ask).await.unwrap_or(false)
         })
     }
 

@@ -52,6 +52,7 @@ fn dump(args: &DumpArgs, out: &mut impl Write) -> Result<(), String> {
                 ((both || args.log).then(|| log.indexes.clone()), (both || args.keys).then_some(&keys));
             return dump_tenant(dir, tenant, indexes, keys, each);
         }
+        crate::scope::note_directory(dir, "dump", crate::scope::USE_FLAG);
         if both || args.log {
             dump_log(dir, args.wal_dir.as_deref(), &log, each)?;
         }

@@ -102,6 +102,8 @@ fn export(ExportArgs { file: path, data_dir, snapshot, settings }: ExportArgs) -
 }
 
 fn read_stopped(data_dir: &Path, file: &File, dir: &Path) -> Result<(), Failure> {
+    let advice = "To export another tenant, start the member, and use --endpoints with --tenant NAME";
+    crate::scope::note_directory(data_dir, "export --data-dir", advice);
     let mut stream = offline_snapshot(data_dir).map_err(Error::from)?;
     while let Some(blob) = stream.next_blob().map_err(|error| Failure::error(error.to_string()))? {
         append(file, &blob.bytes, dir)?;

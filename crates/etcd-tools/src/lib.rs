@@ -18,6 +18,7 @@ mod health;
 pub mod import;
 mod new_member;
 mod runtime;
+mod scope;
 pub mod tenant;
 mod tenants;
 

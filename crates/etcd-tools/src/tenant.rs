@@ -216,8 +216,8 @@ fn carry_out(TenantArgs { mut settings, command }: TenantArgs) -> Result<(), Fai
     let ask = |method, path: String, body| runtime.block_on(admin.ask(method, &path, &body));
     let is_new = matches!(command, TenantCommand::Create { .. });
     let answer = match command {
-        TenantCommand::List => ask(Method::GET, String::new(), Value::Null)?,
-        TenantCommand::Show { name } => ask(Method::GET, format!("/{name}"), Value::Null)?,
+        TenantCommand::List => runtime.block_on(admin.get_from_all(""))?,
+        TenantCommand::Show { name } => runtime.block_on(admin.get_from_all(&format!("/{name}")))?,
         TenantCommand::Create { name, change } => ask(Method::PUT, format!("/{name}"), json!(change.change()))?,
         TenantCommand::Set { name, change } => match change.change() {
             change if change == Change::default() => {
@@ -300,7 +300,7 @@ fn restore(runtime: &Runtime, admin: &Admin, args: &RestoreArgs) -> Result<Value
 fn text(answer: &Value, format: Format) -> String {
     match (format, answer["tenants"].as_array()) {
         (Format::Json, _) => format!("{answer}\n"),
-        (Format::Table, list) => show::table(list.map_or(std::slice::from_ref(answer), Vec::as_slice)).draw(),
+        (Format::Table, list) => show::wide_table(list.map_or(std::slice::from_ref(answer), Vec::as_slice)).draw(),
         (_, Some(list)) => show::table(list).lines(),
         (_, None) if answer["state"] == "deleted" => {
             let (name, until) =

@@ -55,6 +55,7 @@ use kontiki_cli::goflags;
 use kontiki_etcd_client::{Context, settings, variables};
 
 use crate::runtime::runtime;
+use crate::scope::{self, USE_FLAG};
 
 /// The command line of `kontiki ctl`.
 #[derive(Debug)]
@@ -154,6 +155,32 @@ impl Family {
             _ => false,
         }
     }
+
+    /// For a command that seems to cover the whole cluster but covers one tenant: its name, and advice about the others.
+    fn tenant_note(&self) -> Option<(&'static str, &'static str)> {
+        match self {
+            Family::Alarm(_) => Some((
+                "alarm",
+                "For another tenant, add --tenant NAME. `kontiki tenant list` shows which tenants are full",
+            )),
+            Family::Endpoint(_) => Some((
+                "endpoint",
+                "For another tenant, add --tenant NAME. `kontiki ctl status` checks the health of all tenants",
+            )),
+            Family::MoveLeader(_) => {
+                Some(("move-leader", "The leaders of the other tenants are balanced across the members automatically"))
+            }
+            Family::Auth(_) => Some((
+                "auth",
+                "Each tenant has its own users and its own setting. For another tenant, add --tenant NAME",
+            )),
+            Family::Compaction(_) => Some(("compaction", USE_FLAG)),
+            Family::Defrag(_) => Some(("defrag", USE_FLAG)),
+            Family::Check(_) => Some(("check", USE_FLAG)),
+            Family::MakeMirror(_) => Some(("make-mirror", USE_FLAG)),
+            _ => None,
+        }
+    }
 }
 
 /// The command line of `kontiki snapshot`, which is short for `kontiki ctl snapshot`.
@@ -193,13 +220,32 @@ pub fn run(args: CtlArgs, program: fn() -> Command) -> ExitCode {
                 eprintln!("WARNING: {warning}");
             }
             settings.discover().await?;
-            dispatch(&Context::new(settings)?, command, program).await
+            dispatch_with_note(&Context::new(settings)?, command, program).await
         })
     });
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => failure.report(),
     }
+}
+
+async fn dispatch_with_note(context: &Context, family: Family, program: fn() -> Command) -> Result<(), Failure> {
+    let note = family.tenant_note();
+    let say = async || {
+        if let Some((name, advice)) = note {
+            scope::note_cluster(context, name, advice).await;
+        }
+    };
+    // A mirror runs until it is interrupted. Other commands report an unreachable cluster without any further delay.
+    let is_endless = matches!(family, Family::MakeMirror(_));
+    if is_endless {
+        say().await;
+    }
+    dispatch(context, family, program).await?;
+    if !is_endless {
+        say().await;
+    }
+    Ok(())
 }
 
 async fn dispatch(context: &Context, family: Family, program: fn() -> Command) -> Result<(), Failure> {

@@ -1,5 +1,6 @@
 //! Asks a cluster about its tenants, and makes a tenant of a snapshot. `kontiki tenant` and `kontiki import` use this.
 
+mod activity;
 pub mod show;
 pub mod upload;
 
@@ -60,6 +61,13 @@ impl Admin {
         }
     }
 
+    /// Logs in, if the command has credentials.
+    async fn token(&self) -> Result<Option<String>, Failure> {
+        let login = &self.context.settings.login;
+        let has_login = login.given().is_some() || login.auth_jwt_token.is_some();
+        Ok(if has_login { self.context.connect(0).await?.token() } else { None })
+    }
+
     /// The answer, or the status and the message of a refusal.
     async fn send(
         &self,
@@ -69,9 +77,7 @@ impl Admin {
         timeout: Duration,
     ) -> Result<Result<Value, (u16, String)>, Failure> {
         // A token of an earlier request may have expired while a snapshot was converted.
-        let login = &self.context.settings.login;
-        let has_login = login.given().is_some() || login.auth_jwt_token.is_some();
-        let token = if has_login { self.context.connect(0).await?.token() } else { None };
+        let token = self.token().await?;
         let changes = method != Method::GET;
         let sets_root_password = method == Method::PUT && path.ends_with("/root");
         let path = format!("/tenants{path}");

@@ -3,6 +3,7 @@
 use std::fmt::Write;
 
 use kontiki_backups::time;
+use kontiki_cli::doctor::words::span;
 use kontiki_cli::output::gotext;
 use kontiki_cli::output::table::Table;
 use kontiki_health::exact_size;
@@ -20,21 +21,53 @@ fn joined(list: &Value) -> String {
     list.as_array().into_iter().flatten().map(text).collect::<Vec<_>>().join(",")
 }
 
+/// A figure for the whole cluster if the other members were asked, and otherwise that of the responding member.
+fn total<'a>(tenant: &'a Value, field: &str) -> &'a Value {
+    tenant["all_members"].get(field).unwrap_or(&tenant[field])
+}
+
+/// The first member that reports a problem of this kind, and the problem.
+fn reported<'a>(tenant: &'a Value, field: &str) -> Option<(&'a str, &'a str)> {
+    let (member, problem) = tenant["all_members"][field].as_object()?.iter().next()?;
+    Some((member, text(problem)))
+}
+
 fn state(tenant: &Value) -> String {
-    let until = || time::show(number(&tenant["until_ms"]));
-    match (text(&tenant["state"]), tenant["trouble"].as_str()) {
-        ("deleted", _) => format!("deleted, kept until {}", until()),
-        ("serving", Some(trouble)) => format!("not served by this member: {trouble}"),
-        ("serving", None) if tenant["full"] == true => {
-            "full: writes are rejected until 10% of the quota is free".to_owned()
-        }
-        ("serving", None) if tenant["backup_trouble"].is_string() => {
-            format!("serving, but its last backup failed: {}", text(&tenant["backup_trouble"]))
-        }
-        ("serving", None) if tenant["moving"] == true => "moving".to_owned(),
-        ("serving", None) if tenant["open"] == true => "open".to_owned(),
-        ("serving", None) => "dormant".to_owned(),
-        (other, _) => other.to_owned(),
+    match text(&tenant["state"]) {
+        "serving" => {}
+        "deleted" => return format!("deleted, kept until {}", time::show(number(&tenant["until_ms"]))),
+        other => return other.to_owned(),
+    }
+    let backup_trouble = reported(tenant, "backup_troubles").map(|(_, why)| why).or(tenant["backup_trouble"].as_str());
+    if let Some(trouble) = tenant["trouble"].as_str() {
+        format!("not served by this member: {trouble}")
+    } else if tenant["full"] == true {
+        "full: writes are rejected until 10% of the quota is free".to_owned()
+    } else if let Some((member, trouble)) = reported(tenant, "troubles") {
+        format!("not served by {member}: {trouble}")
+    } else if let Some(trouble) = backup_trouble {
+        format!("serving, but its last backup failed: {trouble}")
+    } else if *total(tenant, "moving") == true {
+        "moving".to_owned()
+    } else if *total(tenant, "open") == true {
+        "open".to_owned()
+    } else {
+        "dormant".to_owned()
+    }
+}
+
+/// Members count requests over ten seconds.
+fn request_rate(tenant: &Value) -> String {
+    format!("{:.1}", number(total(tenant, "recent_requests")) as f64 / 10.0)
+}
+
+fn last_backup(tenant: &Value) -> String {
+    let backup = total(tenant, "backup");
+    match (backup["taken_ms"].as_u64(), backup["lag_ms"].as_u64()) {
+        (Some(taken), Some(0)) => format!("{} (current)", time::show(taken)),
+        (Some(taken), Some(lag)) => format!("{} (up to {} behind)", time::show(taken), span(lag as f64 / 1_000.0)),
+        (None, Some(_)) => "none found".to_owned(),
+        (_, None) => "-".to_owned(),
     }
 }
 
@@ -42,13 +75,43 @@ fn leader(tenant: &Value) -> &str {
     tenant["leader"].as_str().unwrap_or("none")
 }
 
-/// A row for each tenant.
+const TITLES: [&str; 6] = ["name", "id", "state", "leader", "revision", "size"];
+
+fn row(tenant: &Value) -> Vec<String> {
+    let (name, id, size) = (text(&tenant["name"]), text(&tenant["id"]), gotext::size(number(&tenant["bytes"])));
+    vec![name.into(), id.into(), state(tenant), leader(tenant).into(), tenant["revision"].to_string(), size]
+}
+
+/// A row for each tenant. Scripts depend on these columns.
 pub fn table(tenants: &[Value]) -> Table {
-    let row = |tenant: &Value| {
-        let (name, id, size) = (text(&tenant["name"]), text(&tenant["id"]), gotext::size(number(&tenant["bytes"])));
-        vec![name.into(), id.into(), state(tenant), leader(tenant).into(), tenant["revision"].to_string(), size]
+    Table::new(&TITLES, tenants.iter().map(row).collect())
+}
+
+/// The same with more columns, for people.
+pub fn wide_table(tenants: &[Value]) -> Table {
+    let wide_row = |tenant: &Value| {
+        let quota = Some(number(&tenant["quota_bytes"])).filter(|quota| *quota > 0);
+        let mut cells = row(tenant);
+        cells.extend([quota.map_or_else(|| "none".to_owned(), exact_size), request_rate(tenant), last_backup(tenant)]);
+        cells
     };
-    Table::new(&["name", "id", "state", "leader", "revision", "size"], tenants.iter().map(row).collect())
+    let titles = [&TITLES[..], &["quota", "requests/s", "last backup"]].concat();
+    Table::new(&titles, tenants.iter().map(wide_row).collect())
+}
+
+/// The lines about what the tenant has been doing.
+fn activity(tenant: &Value) -> Vec<(&'static str, String)> {
+    let throttled = number(total(tenant, "delayed_requests"));
+    let Some(missing) = tenant["all_members"]["missing_members"].as_array() else {
+        return vec![("throttled", format!("{throttled} requests on this member since it started"))];
+    };
+    let members = if missing.is_empty() { "all members" } else { "the responding members" };
+    let has_backups = number(&tenant["backup_interval_ms"]) > 0 || total(tenant, "backup").is_object();
+    vec![
+        ("traffic", format!("{} requests per second on {members}", request_rate(tenant))),
+        ("throttled", format!("{throttled} requests on {members} since they started")),
+        ("last backup", if has_backups { last_backup(tenant) } else { "no scheduled backups".to_owned() }),
+    ]
 }
 
 /// Everything about a tenant, and how to reach it.
@@ -60,7 +123,7 @@ pub fn whole(tenant: &Value) -> String {
         Some(most) => show(most),
     };
     let admits = Some(joined(&tenant["admits"])).filter(|admits| !admits.is_empty());
-    let lines = [
+    let mut lines = vec![
         ("tenant", format!("{name} (ID {})", text(&tenant["id"]))),
         ("state", state(tenant)),
         ("leader", leader(tenant).to_owned()),
@@ -70,10 +133,10 @@ pub fn whole(tenant: &Value) -> String {
         ("bytes/second", limit("bytes_per_second", exact_size)),
         ("CPU", limit("cpu_percent", |most| format!("{most}% of one core"))),
         ("watches", limit("watches", |most| most.to_string())),
-        ("throttled", format!("{} requests on this member since it started", number(&tenant["delayed_requests"]))),
-        ("admits", admits.unwrap_or_else(|| "no other tenant".to_owned())),
     ];
-    lines.map(|(title, value)| format!("{title:<18} {value}\n")).concat() + &access(tenant)
+    lines.extend(activity(tenant));
+    lines.push(("admits", admits.unwrap_or_else(|| "no other tenant".to_owned())));
+    lines.iter().map(|(title, value)| format!("{title:<18} {value}\n")).collect::<String>() + &access(tenant)
 }
 
 fn access(tenant: &Value) -> String {

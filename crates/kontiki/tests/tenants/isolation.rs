@@ -189,7 +189,7 @@ async fn no_call_reaches_another_tenant() {
     for (path, method) in paths.iter().flat_map(|path| ["GET", "POST", "DELETE"].map(|method| (path, method))) {
         assert_eq!(shop.http(dir, method, path, "", &json!({})).await.0, 404, "{method} {path}");
     }
-    let (_, metrics) = shop.http(dir, "GET", "/metrics", "", &json!({})).await;
+    let (_, metrics) = shop.http(dir, "GET", "/metrics?tenants=all", "", &json!({})).await;
     assert!(metrics.contains("etcd_server_has_leader 1") && !metrics.contains("bank"), "{metrics}");
     assert_eq!(all(), before);
 }

@@ -5,6 +5,7 @@ mod copies;
 mod data;
 mod isolation;
 mod lifecycle;
+mod monitoring;
 mod quota;
 mod reassignment;
 mod survivors;

@@ -8,6 +8,7 @@ mod machine;
 mod members;
 mod membership;
 mod space;
+mod tenant_margins;
 mod tenants;
 
 pub use case::Audience;
@@ -38,6 +39,7 @@ pub fn all(seen: &Seen, settings: &Settings, options: &Options, audience: Audien
                 load::check(&case, &mut found);
                 backups::check(&case, &mut found);
                 tenants::check(&case, &mut found);
+                tenant_margins::check(&case, &mut found);
             }
         }
         None => found.gap("the cluster", "--machine-only is set"),

@@ -26,12 +26,7 @@ pub fn check(case: &Case<'_>, found: &mut Found) {
         "find out why the clients are sending so many requests, or raise the rate limits with `kontiki tenant set`";
     for (id, names, what, advice) in [
         ("tenant-full", full, "have reached their quota and are rejecting writes", full_advice),
-        (
-            "tenant-backup-failing",
-            unsaved,
-            "cannot be backed up",
-            "run `kontiki tenant show NAME` against the tenant's leader to see the reason",
-        ),
+        ("tenant-backup-failing", unsaved, "cannot be backed up", "run `kontiki tenant show NAME` to see the reason"),
         ("tenant-limited", limited, "are being rate-limited", limited_advice),
     ] {
         if !names.is_empty() {
