@@ -204,6 +204,38 @@ const parts = {
     return page;
   },
 
+  async 'a tenant has a page with the traffic of all members'(browser) {
+    const members = await three();
+    await tenant(members[0], 'create', 'shop', '--quota=1MiB');
+    await tenant(members[0], 'create', 'quiet');
+    for (let number = 0; number < 9; number++) await ctl(members[0], '--tenant=shop', 'put', `key${number}`, 'x'.repeat(95000));
+    // Only m2 gets these requests, and the page comes from m0.
+    const load = setInterval(() => fetch(`${members[2].endpoints}/tenants/quiet/etcd/version`).catch(() => {}), 50);
+    const page = await open(browser, `${members[0].url}#/keys`);
+    await page.getByRole('link', { name: 'the other tenants' }).click();
+    await page.getByRole('button', { name: 'Requests/s' }).click();
+    const busiest = page.locator('.tenants tbody tr:first-child', { hasText: /^quiet/ });
+    await until('the traffic of m2', async () => Number(await busiest.locator('td').nth(5).textContent()) > 2, 40000);
+    await picture(page, 'etcd-tenants-traffic');
+    await page.getByRole('link', { name: 'quiet' }).click();
+    const requests = name => page.locator('.tenants tbody tr', { hasText: new RegExp(`^${name}`) }).locator('td').nth(4).textContent();
+    assert.ok(Number(await requests('m2')) > 0 && await requests('m0') === '0');
+    clearInterval(load);
+
+    await page.goto(`${members[0].url}#/tenants/shop`);
+    await page.reload();
+    await page.getByText(/^Nearly full: 8\d% of the quota/).waitFor();
+    await members[2].end();
+    await page.getByText('No response from m2').waitFor();
+    await picture(page, 'etcd-tenant');
+    await tenant(members[0], 'delete', 'shop');
+    await page.getByText('kontiki tenant undelete shop').waitFor();
+    await page.goto(`${members[0].url}#/tenants/<b>/../x`);
+    await page.getByText('This is not a valid tenant name.').waitFor();
+    await Promise.all(members.slice(0, 2).map(one => one.end()));
+    return page;
+  },
+
   async 'a value with markup is text'(browser) {
     const cluster = await member('--console=write');
     const value = '<img src=x onerror="document.title=1"><script>document.title=2</script><b>bold</b>';

@@ -66,7 +66,7 @@ function count(text, at, before) {
     log: value("kontiki_log_bytes"),
     repaired: value("kontiki_mended_total"),
     peers,
-    tenants: samples.has("kontiki_tenants") ? tenants(samples) : null,
+    tenants: value("kontiki_tenants") + value("kontiki_tenants_deleted") > 0 ? tenants(samples) : null,
   };
   const earlier = before && before.started === now.started ? before : null;
   return { ...now, recent: earlier && recent(now, earlier) };
@@ -101,6 +101,7 @@ function tenants(samples) {
     full: value("_full"),
     moving: value("_moving"),
     bytes: value("_size_bytes"),
+    sync: histogram(samples, "kontiki_tenants_wal_fsync_duration_seconds"),
     busiest: first("kontiki_tenant_recent_requests"),
     largest: first("kontiki_tenant_size_bytes"),
   };

@@ -8,6 +8,7 @@ import { createChanges } from "./changes.js";
 import { openNewKey } from "./edit.js";
 import { whole } from "./format.js";
 import { createKey } from "./key.js";
+import { scopeNote } from "./scope.js";
 
 /**
  * The keys as folders, and beside them the chosen one. The address is `#/keys/PREFIX!KEY`.
@@ -55,6 +56,7 @@ export function createKeys(context, argument) {
   const element = el("div", { class: "keys-view" },
     el("div", { class: "list" },
       el("h1", {}, "Keys"),
+      scopeNote("This page shows"),
       el("form", { class: "row", onsubmit: (/** @type {Event} */ event) => {
         event.preventDefault();
         location.hash = addressOf(fromText(field.value));

@@ -4,6 +4,7 @@ import { count } from "./common/words.js";
 import { confirmed } from "./edit.js";
 import { fromBase64, shown, toAddress } from "./bytes.js";
 import { hex, span, whole } from "./format.js";
+import { scopeNote } from "./scope.js";
 
 /**
  * The leases of the cluster, with the time that they have left.
@@ -28,7 +29,7 @@ export function createLeases({ cluster, writes }) {
     limit += PAGE;
     load();
   } }, "Show more");
-  const element = el("div", { class: "leases-view" }, el("h1", {}, "Leases"), summary, list, more);
+  const element = el("div", { class: "leases-view" }, el("h1", {}, "Leases"), scopeNote("This page shows"), summary, list, more);
   let limit = PAGE;
   let loaded = 0;
   let isLoading = false;

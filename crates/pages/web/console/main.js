@@ -97,8 +97,11 @@ function build(parts) {
 
   const links = new Map(Object.entries(LINKS).map(([name, text]) => [name, el("a", { href: `#/${name}` }, text)]));
   place("views").replaceChildren(...links.values());
-  const offerTenants = () => set(/** @type {HTMLElement} */ (links.get("tenants")), "hidden",
-    address().name !== "tenants" && !context.cluster.members().some((member) => member.figures?.tenants));
+  function offerTenants() {
+    const hasTenants = context.cluster.members().some((member) => member.figures?.tenants);
+    set(/** @type {HTMLElement} */ (links.get("tenants")), "hidden", address().name !== "tenants" && !hasTenants);
+    set(document.body, "data-tenants", hasTenants);
+  }
   offerTenants();
   const theme = themeButton();
 

@@ -6,6 +6,7 @@ import { call } from "./api.js";
 import { exactSize, hex, size, span, time, whole } from "./format.js";
 import { average, within } from "./metrics.js";
 import { content } from "./overview.js";
+import { scopeNote } from "./scope.js";
 
 /**
  * Everything that is known about one member.
@@ -28,7 +29,7 @@ export function createMember({ cluster, demo, writes }, id) {
   const beside = el("div", { class: "beside", hidden: true }, place, facts);
   const gone = el("p", { class: "muted", hidden: true }, "The cluster has no such member. It may have been removed.");
   const element = el("div", { class: "member-view" },
-    el("p", {}, el("a", { href: "#/" }, "All members")), heading, gone, beside);
+    el("p", {}, el("a", { href: "#/" }, "All members")), heading, scopeNote("The role, log, data and watches on this page describe"), gone, beside);
   if (writes) place.append(lead);
   let shown = "";
 

@@ -52,7 +52,9 @@ export const TENANT_ROWS = [
   ["Full", "Tenants that have reached their quota and are rejecting writes.", counted("full")],
   ["Moving", "Tenants that are not yet replicated to every member of the cluster.", counted("moving")],
   ["Data", "Total size of all tenants.", ({ member }) => (member.figures?.tenants ? size(member.figures.tenants.bytes) : null)],
-  ["Busiest", "The tenant with the most requests on this member in the last few seconds.", ({ member }) => member.figures?.tenants?.busiest ?? null],
+  ["WAL fsync, p99", "99th percentile of the time to write and fsync the write-ahead log that the tenants share.", ({ member }) =>
+    (member.figures?.tenants ? time(within(member.figures.tenants.sync, 0.99)) : null)],
+  ["Busiest on this member", "The tenant with the most requests on this member in the last few seconds.", ({ member }) => member.figures?.tenants?.busiest ?? null],
   ["Largest", "The tenant with the most data.", ({ member }) => member.figures?.tenants?.largest ?? null],
 ];
 

@@ -6,6 +6,7 @@ import { clock, hex, whole } from "./format.js";
 import { TENANT_ROWS, createNumbers } from "./numbers.js";
 import { createPlots } from "./plots.js";
 import { RUNBOOKS } from "./runbooks.js";
+import { scopeNote } from "./scope.js";
 
 /** The bar of a card shows so many of the newest log entries. */
 const SHOWN_ENTRIES = 1000;
@@ -32,7 +33,7 @@ export function createOverview(context) {
   const plots = createPlots(history);
   const happenings = createHappenings(history);
   const element = el("div", { class: "overview" },
-    cards, findings.element,
+    cards, scopeNote("The roles, the plots and the Members table describe"), findings.element,
     el("section", { "aria-labelledby": "speed" }, el("h2", { id: "speed" }, "Throughput and latency", el("span", { class: "muted period" }, "up to the last hour")), plots.element),
     el("section", { "aria-labelledby": "numbers" }, el("h2", { id: "numbers" }, "Members"), numbers.element),
     ofTenants,

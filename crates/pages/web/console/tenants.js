@@ -1,67 +1,48 @@
 import { el, follow, say, set } from "./common/dom.js";
 import { count } from "./common/words.js";
-import { ApiError, get } from "./api.js";
-import { exactSize, size, whole } from "./format.js";
+import { exactSize, rate, size, whole } from "./format.js";
+import { activity, askAll, gapNote, lastBackup, problems, reason, requestRate } from "./replicas.js";
+import { createTenant } from "./tenant.js";
 
 /**
- * The tenants, as one member has them.
+ * The list of tenants.
  *
- * @typedef {object} Tenant
- * @property {string} id
- * @property {string} name
- * @property {"serving" | "restoring" | "deleted"} state
- * @property {number | null} until_ms
- * @property {string | null} leader
- * @property {string | null} trouble
- * @property {string | null} backup_trouble
- * @property {boolean} full
- * @property {boolean} moving
- * @property {boolean} open
- * @property {number} revision
- * @property {number} bytes
- * @property {number} recent_requests
- * @property {number} quota_bytes
- * @property {number | null} port
+ * @typedef {import("./replicas.js").Tenant} Tenant
  */
 
 const PAGE = 50;
-/** Milliseconds between two questions. The answer can have megabytes. */
+/** Milliseconds between two questions. Each member's answer can have megabytes. */
 const REFRESH = 5000;
-
-/** Why a tenant needs somebody, if it does. @param {Tenant} tenant */
-function problem({ state, trouble, backup_trouble, leader, full }) {
-  if (state !== "serving") return null;
-  if (trouble) return `Not served by this member: ${trouble}`;
-  if (!leader) return "No leader";
-  return full ? "Full: rejecting writes" : backup_trouble && `Backup failed: ${backup_trouble}`;
-}
-
-/** @param {Tenant} tenant */
-function condition(tenant) {
-  if (tenant.state === "deleted") return `Deleted, kept until ${new Date(tenant.until_ms ?? 0).toLocaleString("en-GB")}`;
-  if (tenant.state === "restoring") return "Being restored";
-  return problem(tenant) ?? (tenant.moving ? "Moving" : tenant.open ? "Open" : "Dormant");
-}
 
 /** The title of each column, its text, and the number by which it sorts. @type {[string, (tenant: Tenant) => string, ((tenant: Tenant) => number)?][]} */
 const COLUMNS = [
   ["Name", (tenant) => tenant.name],
-  ["State", condition, (tenant) => (problem(tenant) ? 2 : Number(tenant.state === "serving"))],
+  ["State", (tenant) => problems(tenant)[0] ?? activity(tenant), (tenant) => (problems(tenant).length ? 2 : Number(tenant.state === "serving"))],
   ["Leader", (tenant) => tenant.leader ?? "–"],
   ["Port", (tenant) => `${tenant.port ?? "–"}`],
   ["Revision", (tenant) => whole(tenant.revision), (tenant) => tenant.revision],
   ["Size", ({ bytes, quota_bytes: quota }) => size(bytes) + (quota ? ` of ${exactSize(quota)}` : ""), (tenant) => tenant.bytes],
-  ["Requests (last 10 s)", (tenant) => whole(tenant.recent_requests), (tenant) => tenant.recent_requests],
+  ["Requests/s", (tenant) => rate(requestRate(tenant)), (tenant) => tenant.recent_requests],
+  ["Latest backup", lastBackup, ({ backup }) => (backup ? Number.MAX_SAFE_INTEGER - (backup.taken_ms ?? 0) : 0)],
 ];
+
+/**
+ * @param {import("./main.js").Context} context
+ * @param {string} name of the tenant to show instead of the list
+ * @returns {import("./main.js").View}
+ */
+export const createTenants = (context, name) => (name ? createTenant(context, name) : createList(context));
 
 /**
  * @param {import("./main.js").Context} context
  * @returns {import("./main.js").View}
  */
-export function createTenants({ cluster }) {
+function createList({ cluster }) {
   /** @type {Tenant[]} */
   let all = [];
-  let [limit, order, isReversed, isLoading, source] = [PAGE, 1, false, false, ""];
+  /** The members that have not responded; null before the first response. @type {string[] | null} */
+  let missing = null;
+  let [limit, order, isReversed, isLoading] = [PAGE, 1, false, false];
   /** @type {Map<string | number, Element>} */
   const known = new Map();
 
@@ -77,18 +58,16 @@ export function createTenants({ cluster }) {
     el("p", { class: "muted small" }, "The Keys and Leases pages show the default tenant. For other tenants, use ", el("code", {}, "kontiki ctl --tenant NAME"), "."));
 
   async function load() {
-    if (isLoading) return;
+    if (isLoading || !cluster.members().length || (missing && document.hidden)) return;
     isLoading = true;
     try {
-      const [address = ""] = cluster.addresses();
-      all = (await get(address, "/tenants", 10000)).tenants;
-      source = cluster.members().find((member) => member.address === address)?.name ?? "a member";
+      ({ tenants: all, missing } = await askAll(cluster, "/tenants"));
       draw();
     } catch (error) {
-      const isDenied = error instanceof ApiError && error.kind === "denied";
       all = [];
+      missing = null;
       draw();
-      say(summary, `Cannot list the tenants: ${isDenied ? "the root role is required" : /** @type {Error} */ (error).message}.`);
+      say(summary, `Cannot list the tenants: ${reason(error)}.`);
     }
     isLoading = false;
   }
@@ -101,19 +80,23 @@ export function createTenants({ cluster }) {
     const deleted = all.filter((tenant) => tenant.state === "deleted").length;
     const total = count(all.length - deleted, "tenant") + (deleted ? ` and ${whole(deleted)} deleted` : "");
     const amount = wanted ? `${whole(found.length)} found among ${total}` : total;
-    if (source) say(summary, all.length ? `${amount}, as reported by ${source}.` : "There are no tenants.");
+    const traffic = rate(found.reduce((sum, tenant) => sum + requestRate(tenant), 0));
+    if (missing) say(summary, all.length ? `${amount}, with ${traffic} requests per second in total. ${gapNote(missing)}` : "There are no tenants.");
     titles.forEach((title, place) => set(title, "aria-sort", place === order && (!!place !== isReversed ? "descending" : "ascending")));
     set(table, "hidden", !found.length);
     set(more, "hidden", found.length <= limit);
     follow(rows, known, found.slice(0, limit), (tenant) => tenant.id,
-      () => el("tr", {}, el("th", { scope: "row" }), ...COLUMNS.slice(1).map(() => el("td"))),
+      () => el("tr", {}, el("th", { scope: "row" }, el("a")), ...COLUMNS.slice(1).map(() => el("td"))),
       (row, tenant) => {
-        set(row, "data-problem", !!problem(tenant));
-        COLUMNS.forEach(([, text], place) => say(row.children[place], text(tenant)));
+        set(row, "data-problem", problems(tenant).length > 0);
+        const link = row.children[0].children[0];
+        // The name of a deleted tenant may belong to another tenant.
+        set(link, "href", tenant.state === "serving" && `#/tenants/${tenant.name}`);
+        COLUMNS.forEach(([, text], place) => say(place ? row.children[place] : link, text(tenant)));
       });
   }
 
   const timer = setInterval(load, REFRESH);
   // Right after the page has opened, the members are not known yet.
-  return { element, title: "Tenants", update: () => void (source || load()), close: () => clearInterval(timer) };
+  return { element, title: "Tenants", update: () => void (missing || load()), close: () => clearInterval(timer) };
 }
