@@ -12,6 +12,7 @@ use kontiki_store::Given;
 use kontiki_tls::TlsFiles;
 
 use self::connections::ConnectionSettings;
+use self::identity::IdentitySettings;
 use self::tenants::TenantSettings;
 use crate::discovery::Discovery;
 use crate::flags::{ConfigError, Settings, bounded, choice, value_error};
@@ -24,6 +25,7 @@ pub mod check;
 pub mod compaction;
 mod connections;
 pub mod features;
+mod identity;
 pub mod report;
 mod tenants;
 mod tls;
@@ -140,6 +142,8 @@ pub struct ServerConfig {
     pub gateway: bool,
     /// What the console under `/ui/` offers.
     pub console: Console,
+    /// `--admin-cert-cn` and `--require-tenant`.
+    pub identity: IdentitySettings,
     /// `--tenant-…`.
     pub tenants: TenantSettings,
     /// The limits on client connections.
@@ -224,6 +228,7 @@ impl ServerConfig {
             cors: settings.list("cors").to_vec(),
             gateway: settings.switch("enable-grpc-gateway"),
             console: console(settings, &mut warnings)?,
+            identity: IdentitySettings::settle(settings)?,
             tenants: TenantSettings::settle(settings)?,
             connections: ConnectionSettings::settle(settings),
             profiles: settings.switch("enable-pprof"),
@@ -247,6 +252,9 @@ impl ServerConfig {
         }
         config.check_ports()?;
         config.check_tls()?;
+        let client_urls = config.listen_client.iter().chain(&config.listen_client_http);
+        config.identity.check_clients(&config.client_tls, client_urls)?;
+        config.identity.check_peers(&config.client_tls, &config.peer_tls, &config.listen_peer, &mut config.warnings)?;
         config.check_membership()?;
         Ok(config)
     }

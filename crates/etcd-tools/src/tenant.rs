@@ -30,6 +30,7 @@ const EXAMPLES: &str = "\
 Examples:
   kontiki tenant create shop --port --quota 8GiB
   kontiki tenant create shop-events --port --admit shop
+  kontiki tenant set shop --bind shop-apiserver
   kontiki ctl --tenant shop put greeting hello
   kontiki snapshot save --tenant shop shop.db
   kontiki tenant restore shop --from /srv/backups --replace --bump-revision 1000000000
@@ -120,6 +121,17 @@ struct ChangeFlags {
     /// list
     #[arg(long, value_name = "TENANTS", value_parser = names)]
     admit: Option<BTreeSet<String>>,
+    /// Bind a certificate's common name (CN) to this tenant, so that it selects the tenant and is confined to it. Can
+    /// be repeated
+    #[arg(long, value_name = "CN")]
+    bind: Vec<String>,
+    /// Remove the binding of a common name, which revokes its access. Can be repeated
+    #[arg(long, value_name = "CN")]
+    unbind: Vec<String>,
+    /// Accept a kontiki-tenant:NAME certificate only if its validity starts at or after this time, such as `now` or
+    /// "10m ago". `any` also accepts the certificates of an earlier tenant with the same name
+    #[arg(long, value_name = "TIME", value_parser = since)]
+    certificates_since: Option<u64>,
     /// Storage quota, such as 8GiB [default: the members' --quota-backend-bytes]
     #[arg(long, value_name = "SIZE", value_parser = size)]
     quota: Option<u64>,
@@ -179,6 +191,10 @@ fn names(text: &str) -> Result<BTreeSet<String>, String> {
     text.split(',').filter(|part| !part.trim().is_empty()).map(name).collect()
 }
 
+fn since(text: &str) -> Result<u64, String> {
+    if text == "any" { Ok(0) } else { time::local_moment_of(text) }
+}
+
 /// A small number is probably meant as gigabytes.
 fn size(text: &str) -> Result<u64, String> {
     match units::size::<0, { 1 << 50 }>(text)? {
@@ -189,8 +205,20 @@ fn size(text: &str) -> Result<u64, String> {
 
 impl ChangeFlags {
     fn change(self) -> Change {
-        let ChangeFlags { port, admit, quota, requests_per_second, bytes_per_second, cpu_percent, watches } = self;
-        Change { port, admits: admit, quota_bytes: quota, requests_per_second, bytes_per_second, cpu_percent, watches }
+        let names = |names: Vec<String>| (!names.is_empty()).then(|| BTreeSet::from_iter(names));
+        Change {
+            port: self.port,
+            admits: self.admit,
+            quota_bytes: self.quota,
+            requests_per_second: self.requests_per_second,
+            bytes_per_second: self.bytes_per_second,
+            cpu_percent: self.cpu_percent,
+            watches: self.watches,
+            certificate_names: None,
+            bind: names(self.bind),
+            unbind: names(self.unbind),
+            certificates_since_ms: self.certificates_since,
+        }
     }
 }
 
@@ -267,8 +295,8 @@ fn carry_out(TenantArgs { mut settings, command }: TenantArgs) -> Result<(), Fai
         },
     };
     show::warn_of_quota(&answer);
-    if let Some(warning) = show::warning(&answer).filter(|_| is_new) {
-        eprintln!("{warning}");
+    if is_new {
+        show::warnings(&answer).iter().for_each(|warning| eprintln!("{warning}"));
     }
     print_text(&text(&answer, format))
 }

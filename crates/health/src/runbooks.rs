@@ -112,6 +112,7 @@ pub mod etcd {
         ("tenant-limited", "docs/etcd/tenants.md"),
         ("tenant-nearly-full", "docs/etcd/tenants.md"),
         ("tenants-moving", "docs/etcd/tenants/maintain.md"),
+        ("tenants-not-isolated", "docs/etcd/tenants/isolate.md"),
         ("two-histories", "docs/etcd/runbooks/split-brain.md"),
         ("unreachable", "docs/etcd/runbooks/member-down.md"),
         ("unsafe-mount-option", "docs/etcd/hardware.md"),

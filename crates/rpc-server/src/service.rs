@@ -21,6 +21,8 @@ pub struct Arrival {
     pub common_name: Option<Arc<str>>,
     /// The same in any case.
     pub certificate_name: Option<Arc<str>>,
+    /// The start of validity of that certificate, in seconds since 1970.
+    pub certificate_not_before: Option<i64>,
     /// The host name that the client has asked for in its TLS handshake.
     pub server_name: Option<Box<str>>,
 }

@@ -16,9 +16,11 @@ use tonic::Status;
 use crate::arrival::{CommonName, ListenerKind};
 use crate::connection_limits::within_open_files;
 use crate::grpc::Metadata;
+use crate::identity::{Client, Identifier};
 use crate::options::ServerOptions;
-use crate::selection::{Selection, TenantConnections};
+use crate::selection::Selection;
 use crate::shared::Server;
+use crate::tenant_connections::TenantConnections;
 use crate::tenant_names::in_certificate;
 use crate::{call, errors, grpc, web};
 
@@ -50,6 +52,7 @@ pub(crate) fn connection_settings(options: &ServerOptions, kind: ListenerKind) -
 /// The server behind one listener.
 pub(crate) struct Endpoint {
     pub(crate) server: Arc<Server>,
+    pub(crate) identifier: Identifier,
     pub(crate) kind: ListenerKind,
     /// The ID of the tenant whose port this is.
     pub(crate) tenant: Option<u64>,
@@ -58,7 +61,7 @@ pub(crate) struct Endpoint {
 
 impl Service for Endpoint {
     fn enter(&self, arrival: &Arrival) -> Option<Box<dyn Send>> {
-        self.connections.enter(self.tenant, arrival)
+        self.connections.enter(self.identifier.account(self.tenant, arrival))
     }
 
     /// As in etcd, the client receives nothing, not even the HTTP/2 settings, until this member can serve it. gRPC
@@ -81,7 +84,10 @@ impl Service for Endpoint {
         let unsent = Unsent::default();
         calls(move |mut request, respond| {
             add_name(&mut request, arrival);
-            match Selection::of(self.tenant, arrival, &mut request) {
+            let Some(client) = self.identifier.at_once(arrival, request.uri().path()) else {
+                return Either::Right(self.call_later(arrival, unsent.clone(), request, respond));
+            };
+            match Selection::of(self.tenant, client, arrival, &mut request) {
                 None => Either::Left(call::serve(&self.server, unsent.clone(), request, respond)),
                 Some(selection) => {
                     Either::Right(call_tenant(&self.server, selection, unsent.clone(), request, respond))
@@ -92,7 +98,46 @@ impl Service for Endpoint {
 
     fn respond<'a>(&'a self, arrival: &'a Arrival, mut request: Request<Body>) -> BoxFuture<'a, Response<Body>> {
         add_name(&mut request, arrival);
-        let Some(selection) = Selection::of(self.tenant, arrival, &mut request) else {
+        match self.identifier.at_once(arrival, request.uri().path()) {
+            Some(client) => self.respond_to(client, arrival, request),
+            None => Box::pin(async move {
+                match self.identifier.later(arrival).await {
+                    Ok(client) => self.respond_to(client, arrival, request).await,
+                    Err(status) => web::refuse(&status),
+                }
+            }),
+        }
+    }
+}
+
+impl Endpoint {
+    /// Serves a call whose client cannot be identified at once.
+    fn call_later<'a>(
+        &'a self,
+        arrival: &'a Arrival,
+        unsent: Unsent,
+        mut request: Request<RecvStream>,
+        respond: SendResponse<Bytes>,
+    ) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let client = match self.identifier.later(arrival).await {
+                Ok(client) => client,
+                Err(status) => return grpc::refuse(respond, &status),
+            };
+            match Selection::of(self.tenant, client, arrival, &mut request) {
+                None => Box::pin(call::serve(&self.server, unsent, request, respond)).await,
+                Some(selection) => call_tenant(&self.server, selection, unsent, request, respond).await,
+            }
+        })
+    }
+
+    fn respond_to<'a>(
+        &'a self,
+        client: Client,
+        arrival: &'a Arrival,
+        mut request: Request<Body>,
+    ) -> BoxFuture<'a, Response<Body>> {
+        let Some(selection) = Selection::of(self.tenant, client, arrival, &mut request) else {
             return Box::pin(web::respond(&self.server, self.kind, arrival.secure, request));
         };
         Box::pin(async move {

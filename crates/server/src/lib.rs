@@ -5,6 +5,7 @@
 //!
 //! - `endpoint`: what each kind of listener serves, and with which limits. `kontiki-rpc-server` has the connections themselves.
 //! - `selection`: to which tenant a request belongs. `tenant_ports` opens their ports, and `share` limits what they use.
+//! - `identity`: what a client's certificate allows. `peer_names` keeps the certificates of tenants from the peer port.
 //! - `web`: the JSON gateway, health, version, metrics and, with the feature `console`, the console.
 //! - `call`: a gRPC call from its headers to its status, and the dispatch to its service, for protobuf and JSON alike.
 //! - `services`: the calls themselves. A service checks a request, asks the store, and builds the response.
@@ -22,16 +23,19 @@ mod convert;
 mod endpoint;
 mod errors;
 mod grpc;
+mod identity;
 mod methods;
 mod metrics;
 mod options;
 mod origins;
+mod peer_names;
 mod queue_keys;
 mod selection;
 mod serve;
 mod services;
 mod share;
 mod shared;
+mod tenant_connections;
 mod tenant_names;
 mod tenant_ports;
 mod tenant_status;
@@ -45,8 +49,10 @@ pub use kontiki_rpc_server::{Limits, ListenSocket, Listener, raise_open_files_li
 pub use methods::calls;
 pub use metrics::registry::{MetricFamily, MetricKind, metric_families};
 pub use options::{Console, Feature, ServerOptions, Versions};
-pub use serve::{ServeError, TenantOptions, serve, serve_with_tenant_ports, serve_with_tenants};
+pub use peer_names::PeerNames;
+pub use serve::{IdentityOptions, ServeError, TenantOptions, serve, serve_with_tenant_ports, serve_with_tenants};
 pub use services::snapshot::{BACKUP_BRANCH_HEADER, HISTORY_HEADER, TENANTS_HEADER};
+pub use tenant_names::is_tenant_certificate;
 pub use traces::{Span, Traces};
 #[cfg(feature = "console")]
 pub use web::page::file as console_file;

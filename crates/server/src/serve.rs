@@ -1,5 +1,6 @@
 //! Starts and stops the server.
 
+use std::collections::BTreeSet;
 use std::mem::take;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -10,11 +11,13 @@ use kontiki_store::Store;
 use crate::arrival::ListenerKind;
 use crate::connection_limits::TENANT_CONNECTIONS_MIN;
 use crate::endpoint::{Endpoint, connection_settings};
+use crate::identity::Identifier;
 use crate::metrics::Metrics;
 use crate::options::ServerOptions;
 use crate::origins::Origins;
-use crate::selection::TenantConnections;
+use crate::peer_names::PeerNames;
 use crate::shared::{Server, Settings};
+use crate::tenant_connections::TenantConnections;
 use crate::tenant_ports::Ports;
 
 /// Why the server could not start.
@@ -50,7 +53,9 @@ pub async fn serve_with_tenant_ports(
     ports: Option<RangeInclusive<u16>>,
     shutdown: impl Future<Output = ()>,
 ) -> Result<(), ServeError> {
-    serve_with_tenants(store, options, TenantOptions { ports, connections_max: TENANT_CONNECTIONS_MIN }, shutdown).await
+    let tenants =
+        TenantOptions { ports, connections_max: TENANT_CONNECTIONS_MIN, identity: IdentityOptions::default() };
+    serve_with_tenants(store, options, tenants, shutdown).await
 }
 
 /// How a member serves its tenants.
@@ -61,6 +66,20 @@ pub struct TenantOptions {
     pub ports: Option<RangeInclusive<u16>>,
     /// The most connections of one tenant.
     pub connections_max: usize,
+    /// Which clients may use what.
+    pub identity: IdentityOptions,
+}
+
+/// Which clients may use what.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default)]
+pub struct IdentityOptions {
+    /// The common names of the administrators. If there are any, the member runs in strict identity mode.
+    pub administrators: BTreeSet<String>,
+    /// Reject requests for the data of the default tenant.
+    pub requires_tenant: bool,
+    /// The check on the peer port, which learns the bindings from the server.
+    pub peer_names: Arc<PeerNames>,
 }
 
 /// As [`serve`], with the options for tenants.
@@ -86,7 +105,15 @@ pub async fn serve_with_tenants(
 fn begin(store: Store, mut options: ServerOptions, tenants: TenantOptions) -> Result<Serving, ServeError> {
     let mut serving = Serving::default();
     let metrics = Metrics::new(options.extensive_metrics, serving.counters());
-    let server = Arc::new(Server::new(store, settings(&options), metrics, serving.stopping()));
+    let IdentityOptions { administrators, requires_tenant, peer_names } = tenants.identity;
+    if let Some(tenants) = store.tenants() {
+        if !administrators.is_empty() {
+            tenants.set_strict();
+        }
+        serving.run(Box::pin(async move { peer_names.follow(&tenants.until_running().await) }));
+    }
+    let settings = Settings { administrators, requires_tenant, ..settings(&options) };
+    let server = Arc::new(Server::new(store, settings, metrics, serving.stopping()));
     let clients = if options.http_listeners.is_empty() { ListenerKind::Clients } else { ListenerKind::Grpc };
     let connections = TenantConnections::new(tenants.connections_max);
     let ports = Ports::new(
@@ -105,6 +132,7 @@ fn begin(store: Store, mut options: ServerOptions, tenants: TenantOptions) -> Re
             let address = address_of(&listener.socket);
             let endpoint = Box::new(Endpoint {
                 server: Arc::clone(&server),
+                identifier: Identifier::new(&server, kind),
                 kind,
                 tenant: None,
                 connections: Arc::clone(&ports.connections),
@@ -137,6 +165,8 @@ pub(crate) fn settings(options: &ServerOptions) -> Settings {
         slow_request: options.slow_request,
         features: options.features.clone(),
         traces: options.traces.clone(),
+        administrators: BTreeSet::new(),
+        requires_tenant: false,
     }
 }
 

@@ -22,6 +22,13 @@ pub(crate) fn in_certificate(common_name: &str) -> Option<(&str, Option<&str>)> 
     letters.take(MISSPELLED.len()).eq(MISSPELLED.bytes()).then_some((common_name, None))
 }
 
+/// Whether a common name has the form that is reserved for tenants.
+#[doc(hidden)]
+#[must_use]
+pub fn is_tenant_certificate(common_name: &str) -> bool {
+    in_certificate(common_name).is_some()
+}
+
 /// The tenant in a host name, which may have a port. Everything before the label counts, so that a wrong name is refused.
 pub(crate) fn in_host(host: &str) -> Option<&str> {
     let is_label = |at: &usize| {

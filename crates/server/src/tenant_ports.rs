@@ -12,8 +12,9 @@ use kontiki_store::tenants::Host;
 
 use crate::arrival::ListenerKind;
 use crate::endpoint::Endpoint;
-use crate::selection::TenantConnections;
+use crate::identity::Identifier;
 use crate::shared::Server;
+use crate::tenant_connections::TenantConnections;
 
 /// How often a port is tried again that cannot be opened, and the tenants are looked at for the status.
 const AGAIN: Duration = Duration::from_secs(2);
@@ -54,7 +55,9 @@ impl Ports {
         for (address, model) in &self.models {
             let listener = model(TcpListener::bind(SocketAddr::new(*address, port))?);
             let (server, connections) = (Arc::clone(server), Arc::clone(&self.connections));
-            let endpoint = Box::new(Endpoint { server, kind: ListenerKind::Clients, tenant: Some(id), connections });
+            let kind = ListenerKind::Clients;
+            let identifier = Identifier::new(&server, kind);
+            let endpoint = Box::new(Endpoint { server, identifier, kind, tenant: Some(id), connections });
             serving.listen(listener, self.settings, Arc::clone(&self.open), endpoint)?;
         }
         Ok(serving)

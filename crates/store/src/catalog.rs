@@ -9,6 +9,7 @@ use kontiki_raft::{Attributes, Configuration, Incarnation, NodeId};
 use serde::{Deserialize, Serialize};
 
 use crate::backup_tokens::BackupTokens;
+use crate::certificates::{Binding, NameHistory};
 
 /// The group of the directory.
 pub(crate) const DIRECTORY: u64 = 2;
@@ -189,6 +190,10 @@ pub(crate) enum Key {
     PortLayout(u64),
     /// The [`FenceRequest`] of a tenant.
     Fence(u64),
+    /// The [`Binding`] of a certificate's common name.
+    Certificate(String),
+    /// The [`NameHistory`] of a tenant's name.
+    NameHistory(String),
     /// A member has run a version that can read fences.
     ReadsFences(u64),
     /// All members have.
@@ -208,6 +213,8 @@ impl Key {
             Key::Leaving(member) => format!("leaving/{member:x}"),
             Key::PortLayout(member) => format!("port-layout/{member:x}"),
             Key::Fence(id) => format!("fence/{id:x}"),
+            Key::Certificate(name) => format!("certificate/{name}"),
+            Key::NameHistory(name) => format!("name-history/{name}"),
             Key::ReadsFences(member) => format!("reads-fences/{member:x}"),
             Key::HasFences => "has-fences/".to_owned(),
             Key::BackupTokens(id) => format!("backup-tokens/{id:x}"),
@@ -227,6 +234,8 @@ impl Key {
             "leaving" => id().map(Key::Leaving),
             "port-layout" => id().map(Key::PortLayout),
             "fence" => id().map(Key::Fence),
+            "certificate" => Some(Key::Certificate(rest.to_owned())),
+            "name-history" => Some(Key::NameHistory(rest.to_owned())),
             "reads-fences" => id().map(Key::ReadsFences),
             "has-fences" => Some(Key::HasFences),
             "backup-tokens" => id().map(Key::BackupTokens),
@@ -250,6 +259,10 @@ pub(crate) struct Catalog {
     pub leaving: BTreeSet<u64>,
     /// With the revision of their last change.
     pub fences: BTreeMap<u64, (FenceRequest, i64)>,
+    /// By common name, with the revision of their last change.
+    pub bindings: BTreeMap<String, (Binding, i64)>,
+    /// With the revision of their last change.
+    pub name_histories: BTreeMap<String, (NameHistory, i64)>,
     pub reads_fences: BTreeSet<u64>,
     pub has_fences: bool,
     /// With the revision of their last change.
@@ -289,6 +302,8 @@ impl Catalog {
             Key::Leaving(member) => drop(self.leaving.remove(&member)),
             Key::PortLayout(member) => set(&mut self.port_layouts, member, read(value)),
             Key::Fence(id) => set(&mut self.fences, id, read(value).map(|request| (request, revision))),
+            Key::Certificate(name) => set(&mut self.bindings, name, read(value).map(|binding| (binding, revision))),
+            Key::NameHistory(name) => set(&mut self.name_histories, name, read(value).map(|it| (it, revision))),
             Key::ReadsFences(member) => self.reads_fences.extend(value.map(|_| member)),
             Key::HasFences => self.has_fences = value.is_some(),
             Key::BackupTokens(id) => set(&mut self.backup_tokens, id, read(value).map(|tokens| (tokens, revision))),

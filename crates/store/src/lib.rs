@@ -49,6 +49,7 @@ mod bootstrap;
 mod bug;
 mod calls;
 mod catalog;
+mod certificates;
 mod current_reader;
 mod data_dir;
 mod digests;

@@ -29,7 +29,11 @@ pub struct Acceptor {
     shown: String,
     /// True if the same port also accepts connections without TLS.
     allows_plaintext: bool,
+    objection: Option<Objection>,
 }
+
+/// Returns the reason if a verified certificate with this common name must be rejected.
+type Objection = Box<dyn Fn(&str) -> Option<String> + Send + Sync>;
 
 /// A connection after its handshake.
 #[derive(Debug)]
@@ -48,6 +52,12 @@ impl<IO> Accepted<IO> {
     pub fn certificate_name(&self) -> Option<String> {
         let read = || Certificate::read(self.stream.get_ref().1.peer_certificates()?.first()?).ok()?.common_name();
         self.common_name.clone().or_else(read)
+    }
+
+    /// The start of validity (`notBefore`) of the client's verified certificate, in seconds since 1970.
+    #[must_use]
+    pub fn certificate_not_before(&self) -> Option<i64> {
+        Some(Certificate::read(self.stream.get_ref().1.peer_certificates()?.first()?).ok()?.not_before)
     }
 }
 
@@ -89,13 +99,19 @@ impl Acceptor {
         let file = files.cert_file.as_ref().map(|file| file.display().to_string()).unwrap_or_default();
         let shown = format!("of this server, {file} (--{})", role.cert_flag());
         let config = Reloading::new(watched, move || config(protocols, role, &files).map(Arc::new))?;
-        Ok(Acceptor { config, identifies, checks_address, shown, allows_plaintext: false })
+        Ok(Acceptor { config, identifies, checks_address, shown, allows_plaintext: false, objection: None })
     }
 
     /// Also accepts connections without TLS on the same port. The first byte of a connection decides.
     #[must_use]
     pub fn beside_plaintext(self) -> Acceptor {
         Acceptor { allows_plaintext: true, ..self }
+    }
+
+    /// Also rejects every certificate for whose common name `objection` returns a reason.
+    #[must_use]
+    pub fn rejecting(self, objection: impl Fn(&str) -> Option<String> + Send + Sync + 'static) -> Acceptor {
+        Acceptor { objection: Some(Box::new(objection)), ..self }
     }
 
     /// True if the same port also accepts connections without TLS.
@@ -121,7 +137,11 @@ impl Acceptor {
         let shown = connection.peer_certificates().and_then(<[_]>::first).filter(|_| self.identifies);
         let common_name = shown.and_then(|certificate| Certificate::read(certificate).ok()?.common_name());
         let common_name = common_name.filter(|name| !name.is_empty());
-        Ok(Accepted { stream, common_name, http2 })
+        let accepted = Accepted { stream, common_name, http2 };
+        match self.objection.as_ref().and_then(|objection| objection(&accepted.certificate_name()?)) {
+            Some(reason) => Err(HandshakeError::Failed(reason)),
+            None => Ok(accepted),
+        }
     }
 
     /// Checks that a peer's certificate matches the address that it connects from. `hosts` are the host names of the

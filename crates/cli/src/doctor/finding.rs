@@ -48,6 +48,7 @@ pub const KINDS: &[(&str, Severity)] = &[
     ("quota-nearly-full", Warning),
     ("tenant-full", Warning),
     ("tenant-nearly-full", Warning),
+    ("tenants-not-isolated", Warning),
     ("certificate-expiring", Warning),
     ("backup-old", Warning),
     ("backup-failing", Warning),

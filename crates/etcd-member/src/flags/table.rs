@@ -512,6 +512,13 @@ const WEB: &[Flag] = &[
         "Serve the gRPC gateway, which exposes the etcd API as JSON over HTTP under /v3/",
     ),
     own(
+        "require-tenant",
+        Bool,
+        "false",
+        "Reject requests for keys, watches, leases and locks that select no tenant, instead of serving them from the \
+         default tenant",
+    ),
+    own(
         "tenant-ports",
         Text,
         "",

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use kontiki_backups::Host;
 use kontiki_cli::url::Url;
 use kontiki_etcd_recovery::service::BackupService;
-use kontiki_server::{Feature, Limits, Listener, ServerOptions, TenantOptions, Traces};
+use kontiki_server::{Feature, IdentityOptions, Limits, Listener, ServerOptions, TenantOptions, Traces};
 use kontiki_store::{
     AuthOptions, InitialMember, MembershipOptions, Options, PeerListener, StartError, Store, Tuning, Upkeep,
 };
@@ -43,7 +43,7 @@ impl Member {
     /// Opens the data and starts the server. A leader may not be known yet.
     pub async fn start(config: &ServerConfig, ports: Ports) -> Result<Member, MemberError> {
         let traces = config.traces.as_ref().map(Collected::start).transpose()?.map(Arc::new);
-        let Ports { client, http, metrics, peer, peer_failure, connector } = ports;
+        let Ports { client, http, metrics, peer, peer_names, peer_failure, connector } = ports;
         let options = Options { peer_connector: connector, ..store_options(config, peer) };
         let store = Store::start_from(options, config.local_address).await?;
         if let Some(error) = peer_failure {
@@ -75,7 +75,13 @@ impl Member {
             ..Limits::default()
         };
         let options = ServerOptions { traces: traced, limits, ..server_options(config, client, http, metrics) };
-        let tenants = TenantOptions { ports: config.tenants.ports.clone(), connections_max: connections.per_tenant };
+        let identity = IdentityOptions {
+            administrators: config.identity.administrators.clone(),
+            requires_tenant: config.identity.requires_tenant,
+            peer_names,
+        };
+        let tenants =
+            TenantOptions { ports: config.tenants.ports.clone(), connections_max: connections.per_tenant, identity };
         let serving = kontiki_server::serve_with_tenants(store.clone(), options, tenants, async {
             let _ = closing.await; // a member that is dropped also stops its server
         });

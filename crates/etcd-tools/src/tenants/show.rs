@@ -136,7 +136,23 @@ pub fn whole(tenant: &Value) -> String {
     ];
     lines.extend(activity(tenant));
     lines.push(("admits", admits.unwrap_or_else(|| "no other tenant".to_owned())));
-    lines.iter().map(|(title, value)| format!("{title:<18} {value}\n")).collect::<String>() + &access(tenant)
+    lines.iter().map(|(title, value)| format!("{title:<18} {value}\n")).collect::<String>()
+        + &certificates(tenant)
+        + &access(tenant)
+}
+
+/// The lines about certificates, if the tenant has bindings or rejects old certificates.
+fn certificates(tenant: &Value) -> String {
+    let mut out = String::new();
+    let names = joined(&tenant["certificate_names"]);
+    if !names.is_empty() {
+        let _ = writeln!(out, "{:<18} {names}", "bound names");
+    }
+    let since_ms = number(&tenant["certificates_since_ms"]);
+    if since_ms > 0 {
+        let _ = writeln!(out, "{:<18} must be issued after {}", "certificates", time::show(since_ms));
+    }
+    out
 }
 
 fn access(tenant: &Value) -> String {
@@ -188,10 +204,39 @@ pub fn warn_of_quota(tenant: &Value) {
 }
 
 /// What an operator should know about a new tenant.
-pub fn warning(tenant: &Value) -> Option<&'static str> {
-    (tenant["certificates_checked"] != true && tenant["default_has_auth"] != true).then_some(
-        "WARNING: the members require neither client certificates nor passwords, so any tenant's clients can access \
-         and delete every other tenant. If the tenants do not trust each other, start the members with \
-         --client-cert-auth",
-    )
+pub fn warnings(tenant: &Value) -> Vec<String> {
+    if tenant["certificates_checked"] != true {
+        let problem = if tenant["default_has_auth"] == true {
+            "do not require client certificates, so any client can read and administer this tenant until you enable \
+             authentication in it"
+        } else {
+            "require neither client certificates nor passwords, so any tenant's clients can access and delete every \
+             other tenant"
+        };
+        return vec![format!(
+            "WARNING: the members {problem}. If the tenants do not trust each other, start the members with \
+             --client-cert-auth and --admin-cert-cn"
+        )];
+    }
+    let mut warnings = Vec::new();
+    // Members of earlier releases omit the field, and have no strict identity mode.
+    let lenient = match &tenant["members_without_strict_identity"] {
+        Value::Null => "the members".to_owned(),
+        names => joined(names),
+    };
+    if !lenient.is_empty() {
+        warnings.push(format!(
+            "WARNING: strict identity mode is off on {lenient}, so any certificate from the client CA that does not \
+             belong to a tenant can read and administer this tenant. List the administrators with --admin-cert-cn on \
+             every member"
+        ));
+    }
+    if tenant["name_reused"] == true && tenant["certificates_since_ms"] == 0 {
+        let name = text(&tenant["name"]);
+        warnings.push(format!(
+            "WARNING: an earlier tenant had the same name, and its certificates are valid for this tenant. To reject \
+             them, run `kontiki tenant set {name} --certificates-since now`"
+        ));
+    }
+    warnings
 }

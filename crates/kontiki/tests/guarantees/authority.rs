@@ -1,6 +1,7 @@
 //! Certificates for members and clients.
 
 use std::path::Path;
+use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
@@ -36,7 +37,13 @@ impl Authority {
 
     /// Writes a certificate with a common name, and its key, to a path with the endings `crt` and `key`.
     pub fn issue_as(&self, name: &str, host: &str, path: &Path) {
-        let (parameters, key) = parameters(name, &[host.to_owned()]);
+        self.issue_since(name, host, path, Duration::from_secs(5 * 365 * 24 * 3_600));
+    }
+
+    /// The same for a certificate whose validity starts at this Unix time.
+    pub fn issue_since(&self, name: &str, host: &str, path: &Path, since: Duration) {
+        let (mut parameters, key) = parameters(name, &[host.to_owned()]);
+        parameters.not_before = rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(since.as_secs());
         let certificate = parameters.signed_by(&key, &self.issuer).unwrap();
         replace(&path.with_extension("crt"), &pem("CERTIFICATE", certificate.der()));
         replace(&path.with_extension("key"), &pem("PRIVATE KEY", &key.serialize_der()));

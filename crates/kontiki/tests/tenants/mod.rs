@@ -1,13 +1,16 @@
 //! Tenants in real members. The guarantees are tried inside one in `guarantees`.
 
 mod connections;
+mod control_planes;
 mod copies;
 mod data;
+mod identity;
 mod isolation;
 mod lifecycle;
 mod monitoring;
 mod quota;
 mod reassignment;
+mod secured;
 mod survivors;
 
 use std::path::PathBuf;

@@ -130,7 +130,7 @@ async fn enter(raw: PlainSocket, client: Option<SocketAddr>, port: &Port) -> Opt
         Some(_) => first_byte(&raw, limits.tls_handshake.min(limits.first_words)).await,
         None => None,
     };
-    let (mut socket, [common_name, certificate_name]) = match &port.tls {
+    let (mut socket, [common_name, certificate_name], certificate_not_before) = match &port.tls {
         Some(acceptor) if !acceptor.allows_plaintext() || first == Some(TLS_HANDSHAKE) => {
             // Both versions of HTTP begin with a capital letter.
             if first.is_some_and(|byte| byte.is_ascii_uppercase()) {
@@ -139,12 +139,13 @@ async fn enter(raw: PlainSocket, client: Option<SocketAddr>, port: &Port) -> Opt
             }
             handshake(raw, client, acceptor, deadline, port).await?
         }
-        Some(_) | None => (Socket::from(raw), [None, None]),
+        Some(_) | None => (Socket::from(raw), [None, None], None),
     };
     let arrival = Arrival {
         secure: socket.is_tls() || socket.is_path(),
         common_name,
         certificate_name,
+        certificate_not_before,
         server_name: socket.server_name(),
     };
     let Ok(http2) = timeout_at(deadline, socket.speaks_http2()).await else {
@@ -164,20 +165,21 @@ async fn ask_for_tls(mut raw: PlainSocket, port: &Port) -> std::io::Result<()> {
     Ok(())
 }
 
-/// Returns the connection, and the common name in the client's certificate.
+/// Returns the connection, and the common name and the start of validity of the client's certificate.
 async fn handshake(
     raw: PlainSocket,
     client: Option<SocketAddr>,
     acceptor: &Acceptor,
     deadline: Instant,
     port: &Port,
-) -> Option<(Socket, [Option<Arc<str>>; 2])> {
+) -> Option<(Socket, [Option<Arc<str>>; 2], Option<i64>)> {
     let limits = &port.settings.limits;
     let accepted = timeout_at(deadline, acceptor.accept(raw, limits.tls_handshake)).await;
     match accepted.unwrap_or(Err(HandshakeError::Timeout(limits.first_words))) {
         Ok(accepted) => {
             let names = [accepted.common_name.clone(), accepted.certificate_name()].map(|name| name.map(Arc::from));
-            Some((Socket::from(accepted.stream), names))
+            let not_before = accepted.certificate_not_before();
+            Some((Socket::from(accepted.stream), names, not_before))
         }
         Err(error) => {
             count(match error {

@@ -41,6 +41,7 @@ fn totals(text: &mut Text, host: &Host) {
     for (name, value) in [
         ("kontiki_tenants", figures.serving),
         ("kontiki_tenants_deleted", figures.deleted),
+        ("kontiki_tenants_strict_identity", u64::from(host.is_strict())),
         ("kontiki_tenants_open", figures.open),
         ("kontiki_tenants_led", figures.led),
         ("kontiki_tenants_leaderless", figures.leaderless),

@@ -17,6 +17,9 @@ const SHORT: i64 = 100;
 /// Sorted ranges with a limit up to this number do not wait for a turn.
 const SORTED_MAX: i64 = 10_000;
 
+/// The key that `etcdctl endpoint health` and similar checks read.
+const HEALTH_KEY: &[u8] = b"health";
+
 /// Reads one or a few keys.
 pub(crate) async fn range(server: &Server, request: rpc::RangeRequest) -> Result<rpc::RangeResponse, Status> {
     let began = Instant::now();
@@ -64,6 +67,9 @@ pub(crate) async fn sorted(server: &Server, request: kontiki_kv::RangeRequest) -
 
 /// Checks a request, and waits until this member may serve it.
 pub(crate) async fn readable(server: &Server, request: rpc::RangeRequest) -> Result<kontiki_kv::RangeRequest, Status> {
+    if request.key != HEALTH_KEY || !request.range_end.is_empty() {
+        server.check_tenant_is_selected()?;
+    }
     let linearizable = !request.serializable;
     if linearizable && server.store.is_learner() {
         return Err(errors::learner());

@@ -5,6 +5,7 @@ pub(crate) mod refused_compaction;
 pub(crate) mod tenant;
 pub(crate) mod turns;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::time::{Duration, Instant};
@@ -99,6 +100,10 @@ pub(crate) struct Settings {
     pub(crate) features: Vec<Feature>,
     /// Receives a trace span for each gRPC call.
     pub(crate) traces: Option<Arc<dyn Traces>>,
+    /// The common names of the administrators. If there are any, the member runs in strict identity mode.
+    pub(crate) administrators: BTreeSet<String>,
+    /// Reject requests for the data of the default tenant.
+    pub(crate) requires_tenant: bool,
 }
 
 impl Settings {
@@ -226,6 +231,18 @@ impl Server {
         }
     }
 
+    /// With `--require-tenant`, fails for the default tenant. A client that has missed its tenant would otherwise find no
+    /// keys, and conclude that it has deleted or copied them all.
+    pub(crate) fn check_tenant_is_selected(&self) -> Result<(), Status> {
+        if self.settings.requires_tenant && self.tenant.is_none() {
+            return Err(Status::failed_precondition(
+                "kontiki: the request selects no tenant, and the member runs with --require-tenant: use a tenant's \
+                 certificate, port or host name, or pass --tenant to `kontiki ctl`",
+            ));
+        }
+        Ok(())
+    }
+
     /// Checks whether this member can serve a call now.
     pub(crate) fn admit(&self, info: &MethodInfo, metadata: &Metadata<'_>) -> Result<Terms, Status> {
         self.metrics.count_client(info.kind, metadata.client_version);
@@ -233,6 +250,10 @@ impl Server {
             return Err(Status::permission_denied(
                 "kontiki: a tenant's clients cannot change the cluster's membership, leader or version",
             ));
+        }
+        // A range is checked when its key is known, because health checks must pass.
+        if info.method.shows_data() && info.method != Method::Range {
+            self.check_tenant_is_selected()?;
         }
         if self.store.is_learner() && !info.method.is_for_learners() {
             return Err(errors::learner());

@@ -41,6 +41,9 @@ struct Told {
     /// True if its version can read the fence in a tenant's log.
     #[prost(bool, tag = "5")]
     reads_fences: bool,
+    /// True if it runs in strict identity mode.
+    #[prost(bool, tag = "9")]
+    is_strict: bool,
 }
 
 /// Lets the other members ask this one, until the future is dropped.
@@ -56,6 +59,7 @@ pub(crate) async fn offer(server: Arc<Server>) {
                 unconnected: unconnected(&it),
                 knows_tenants: true,
                 reads_fences: true,
+                is_strict: !it.settings.administrators.is_empty(),
             };
             server.upgrade().map(told).unwrap_or_default().encode_to_vec().into()
         };
@@ -198,6 +202,25 @@ pub(super) async fn check_that_none_is_downgraded(server: &Server) -> Result<(),
         }
     }
     Ok(())
+}
+
+/// The names of the members that are known to run without strict identity mode.
+pub(super) async fn lenient_members(server: &Server) -> Vec<String> {
+    let own = server.current_header().member_id;
+    let unconnected = unconnected(server);
+    let mut names = Vec::new();
+    for member in server.store.members().into_iter().map(convert::member) {
+        let is_lenient = if member.id == own {
+            server.settings.administrators.is_empty()
+        } else {
+            !unconnected.contains(&member.id)
+                && told_by(server, &member).await.is_ok_and(|told| told.status.is_some() && !told.is_strict)
+        };
+        if is_lenient {
+            names.push(member.name);
+        }
+    }
+    names
 }
 
 async fn told_by(server: &Server, member: &Member) -> Result<Told, Trouble> {

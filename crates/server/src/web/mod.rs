@@ -1,5 +1,6 @@
 //! HTTP without gRPC: the JSON gateway, health, version, metrics and the console. HTTP/1.1 and HTTP/2 have the same routes.
 
+mod certificates;
 #[cfg(feature = "console")]
 pub(crate) mod console;
 mod debug;

@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 use tonic::Status;
 
 use super::responses::json as json_response;
-use super::{gateway, gateway_error, health, tenant_activity};
+use super::{certificates, gateway, gateway_error, health, tenant_activity};
 use crate::access;
 use crate::arrival::CommonName;
 use crate::errors;
@@ -125,14 +125,22 @@ async fn answer(server: &Arc<Server>, request: Request<Body>) -> Result<Value, S
     if may_fence && host.as_ref().is_some_and(|host| host.has_fences()) {
         health::check_that_none_is_downgraded(server).await?;
     }
+    let caller = head.extensions.get::<CommonName>();
+    let creates = head.method == Method::PUT && path.len() == 1;
+    let is_reused = creates && host.as_ref().is_some_and(|host| host.has_name_history(path[0]));
     let (host, record) = match (&head.method, &path[..]) {
         (&Method::GET, []) => return list(server, host.as_deref()).await,
         (&Method::GET, [name]) => (existing(name)?, Ok(find(&*existing(name)?, name).await?)),
         (&Method::PUT, [name]) => {
-            let (change, host) = (read::<Change>(body).await?, founded(name).await?);
+            let change = certificates::checked(server, caller, read::<Change>(body).await?)?;
+            let host = founded(name).await?;
             (Arc::clone(&host), host.create(name, &change).await)
         }
-        (&Method::PATCH, [name]) => (existing(name)?, existing(name)?.set(name, &read(body).await?).await),
+        (&Method::PATCH, [name]) => {
+            let host = existing(name)?;
+            let change = certificates::checked(server, caller, read(body).await?)?;
+            (Arc::clone(&host), host.set(name, &change).await)
+        }
         (&Method::DELETE, [name]) => (existing(name)?, existing(name)?.delete(name, query.keep(), query.which()).await),
         (&Method::POST, [name, "undelete"]) => {
             let Undeletion { name: new_name } = read(body).await?;
@@ -152,8 +160,13 @@ async fn answer(server: &Arc<Server>, request: Request<Body>) -> Result<Value, S
     if head.method != Method::GET {
         let request = format!("{} {}", head.method, head.uri.path());
         tracing::info!(tenant = record.name, request, "changed a tenant");
+        certificates::until_new_ones_are_accepted(&host, &record).await;
     }
-    let mut shown = show_with_access(server, &host, &record, head.extensions.get::<CommonName>().is_some());
+    let mut shown = show_with_access(server, &host, &record, caller.is_some());
+    if creates {
+        shown["name_reused"] = is_reused.into();
+        shown["members_without_strict_identity"] = health::lenient_members(server).await.into();
+    }
     if head.method == Method::GET {
         tenant_activity::add(server, &host, &mut shown);
     }
@@ -236,6 +249,8 @@ fn show_with_access(server: &Server, host: &Host, record: &Record, certificates_
     let mut shown = show(host, record, &members);
     shown["endpoints"] = endpoints(host, record, &members);
     shown["certificate"] = format!("{CERTIFICATE_PREFIX}{}", record.name).into();
+    shown["certificate_names"] = json!(host.certificate_names(record));
+    shown["certificates_since_ms"] = host.certificates_since_ms(&record.name).into();
     shown["default_has_auth"] = server.store.auth_enabled().into();
     shown["backup_tokens"] = json!(host.backup_tokens(record.id));
     shown["certificates_checked"] = certificates_checked.into();

@@ -43,14 +43,19 @@ impl Host {
     /// plan must not be carried out while there are any.
     pub(super) fn attach_fences(&self, catalog: &Catalog, plan: &mut Plan) -> Vec<Fence> {
         let is_alone = self.roster.borrow().configuration.members().len() == 1;
+        let revoked = plan.revoked();
         if is_alone || !catalog.has_fences || planted(bug::FORMER_TENANT_NOT_FENCED) {
+            // Nothing else in these records would end the streams of the revoked clients.
+            for record in plan.records_mut().iter_mut().filter(|record| revoked.contains(&record.id)) {
+                record.epoch += 1;
+            }
             return Vec::new();
         }
         let mut missing = Vec::new();
         let mut finished = Vec::new();
         for record in plan.records_mut() {
             let Some((former, _)) = catalog.records.get(&record.id) else { continue };
-            if !takes_access_away(former, record) {
+            if !takes_access_away(former, record) && !revoked.contains(&record.id) {
                 continue;
             }
             let fence = (record.id, former.epoch + 1);

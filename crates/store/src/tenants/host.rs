@@ -3,7 +3,7 @@
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
 use std::time::Duration;
 
@@ -98,6 +98,8 @@ pub struct Host {
     pub(super) revision: watch::Sender<i64>,
     /// Calls to all tenants since the start.
     requests: AtomicU64,
+    /// Whether the member runs in strict identity mode.
+    pub(super) is_strict: AtomicBool,
     /// Changes that concern the ports take turns.
     pub(super) port_turn: tokio::sync::Mutex<()>,
     /// So do the clients that find a tenant behind an abandoned fence.
@@ -189,7 +191,9 @@ impl Tenant {
     pub async fn ended(&self) {
         let (mut closed, mut record, before) =
             (self.session.closed.clone(), self.slot.record.subscribe(), &self.record);
-        let is_same = |now: &Record| now.state == State::Serving && now.admits.is_superset(&before.admits);
+        let is_same = |now: &Record| {
+            now.state == State::Serving && now.epoch <= before.epoch && now.admits.is_superset(&before.admits)
+        };
         tokio::select! {
             biased;
             _ = closed.wait_for(|closed| *closed) => {}
@@ -305,6 +309,7 @@ impl Host {
             catalog: RwLock::default(),
             revision: watch::Sender::new(0),
             requests: AtomicU64::new(0),
+            is_strict: AtomicBool::new(false),
             port_turn: tokio::sync::Mutex::default(),
             epoch_turn: tokio::sync::Mutex::default(),
         });
@@ -384,12 +389,17 @@ impl Host {
     /// # Errors
     /// If there is none, or if the directory has no quorum.
     pub async fn find(&self, name: &str) -> Result<Arc<Record>, TenantError> {
-        let find = || self.catalog().named(name).map(|(record, _)| Arc::clone(record));
-        if let Some(record) = find() {
+        if let Some(record) = self.named(name) {
             return Ok(record);
         }
         Box::pin(self.catch_up()).await?;
-        find().ok_or_else(|| TenantError::NotFound(name.to_owned()))
+        self.named(name).ok_or_else(|| TenantError::NotFound(name.to_owned()))
+    }
+
+    /// The tenant that is served under this name, as far as this member knows.
+    #[must_use]
+    pub fn named(&self, name: &str) -> Option<Arc<Record>> {
+        self.catalog().named(name).map(|(record, _)| Arc::clone(record))
     }
 
     /// The record of a tenant as this member knows it, in any state.

@@ -11,6 +11,7 @@
 //! | `plan` | the transactions in the directory that do so |
 //! | `copying` | waits until a restored tenant has enough replicas to be served |
 //! | `fences` | ends a tenant's service in its own log, before a change takes access away |
+//! | `identity` | binds certificates to tenants, and keeps them from a later tenant with the same name |
 //! | `ports` | assigns ports, and keeps them when a member's range changes |
 //! | `backups` | records the tokens that identify a tenant's own backups |
 //! | `follower` | follows the directory, and creates and removes replicas as it says |
@@ -36,6 +37,7 @@ mod files;
 mod follower;
 mod host;
 mod housekeeping;
+mod identity;
 mod leaders;
 mod machine;
 mod membership;
@@ -53,6 +55,7 @@ pub use admin::{Change, Port, Replace, Which};
 pub use backup_age::{BackupAge, BackupSurvey};
 pub use error::{TenantError, check_name};
 pub use host::{Figures, Host, HostOptions, HostParts, Tenant};
+pub use identity::{Bound, Identities};
 pub use machine::TenantMachine;
 pub use membership::Roster;
 pub use site::{MEMORY_BYTES_DEFAULT, Spawn, Template};

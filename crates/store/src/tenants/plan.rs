@@ -1,6 +1,7 @@
 //! Transactions in the tenant directory. Each is planned with this member's catalog, and fails if the catalog was stale. It is then
 //! planned again.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use kontiki_kv::{
@@ -24,6 +25,8 @@ pub(super) struct Plan {
     txn: TxnRequest,
     /// Encoded last, because a fence changes their epoch.
     records: Vec<Record>,
+    /// Tenants that lose clients although their records do not show it.
+    revoked: BTreeSet<u64>,
 }
 
 impl Plan {
@@ -48,6 +51,16 @@ impl Plan {
     pub fn write(&mut self, record: &Record, revision: i64) {
         self.expect(&Key::Tenant(record.id), revision);
         self.records.push(record.clone());
+    }
+
+    /// Requires a fence for a tenant. The plan must also write the tenant's record.
+    pub fn revoke(&mut self, id: u64) {
+        self.revoked.insert(id);
+    }
+
+    /// The tenants for which [`Plan::revoke`] was called.
+    pub fn revoked(&self) -> BTreeSet<u64> {
+        self.revoked.clone()
     }
 
     /// The records that it writes.

@@ -1,7 +1,7 @@
 //! Joins the tenants to a real member. Until the cluster has a directory of tenants, this is one task that waits.
 
 use std::any::Any;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
@@ -84,6 +84,7 @@ struct Member {
     running: Mutex<Option<Running>>,
     transport: Arc<Transport>,
     member_id: u64,
+    is_strict: AtomicBool,
     memory_bytes_max: Arc<AtomicU64>,
     idle_timeout_ms: Arc<AtomicU64>,
 }
@@ -115,6 +116,26 @@ impl Tenants {
     pub fn set_idle_timeout(&self, timeout: Duration) {
         let millis = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
         self.member.idle_timeout_ms.store(millis, Relaxed);
+    }
+
+    /// Turns on strict identity mode.
+    pub fn set_strict(&self) {
+        self.member.is_strict.store(true, Relaxed);
+        if let Some(host) = self.running() {
+            host.is_strict.store(true, Relaxed);
+        }
+    }
+
+    /// Whether this member runs in strict identity mode.
+    #[must_use]
+    pub fn is_strict(&self) -> bool {
+        self.member.is_strict.load(Relaxed)
+    }
+
+    /// Whether this member has applied the creation of the tenant directory. The tenants may still be opening.
+    #[must_use]
+    pub fn exist(&self) -> bool {
+        self.store.0.link.founders.borrow().is_some()
     }
 
     /// The tenants, if they run now.
@@ -181,6 +202,7 @@ pub(crate) fn attach(
         running: Mutex::new(None),
         transport,
         member_id: store.0.identity.member_id,
+        is_strict: AtomicBool::new(false),
         memory_bytes_max: Arc::new(AtomicU64::new(MEMORY_BYTES_DEFAULT)),
         idle_timeout_ms: Arc::new(AtomicU64::new(IDLE_TIMEOUT_MS_DEFAULT)),
     });
@@ -246,7 +268,11 @@ impl Member {
         let runtime = Runtime::start_with(engine, inbox, send, clock, timings, failed)
             .map_err(|source| StartError::Io { action: "start threads for", path: host.site.dir.clone(), source })?;
         *lock(&self.running) = Some(Running { waits, runtime, tasks: tasks.into_iter().map(tokio::spawn).collect() });
-        self.host.send_replace(Some(host));
+        // Under the lock, so that `set_strict` either comes before this or finds the host.
+        self.host.send_modify(|running| {
+            host.is_strict.store(self.is_strict.load(Relaxed), Relaxed);
+            *running = Some(host);
+        });
         Ok(())
     }
 

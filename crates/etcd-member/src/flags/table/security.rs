@@ -1,6 +1,6 @@
 //! The rows of the flags for TLS and authentication.
 
-use super::{differs, used};
+use super::{differs, own, used};
 use crate::flags::Flag;
 use crate::flags::Kind::{Bool, List, Text, Unsigned};
 
@@ -26,6 +26,13 @@ pub(super) const CLIENT_TLS: &[Flag] = &[
         "false",
         "Require a client certificate issued by a CA in --trusted-ca-file, and authenticate the client as the user \
          named by the certificate's common name (CN)",
+    ),
+    own(
+        "admin-cert-cn",
+        List,
+        "",
+        "Comma-separated common names (CN) of the administrators' client certificates. Enables strict identity mode, \
+         which rejects every client that is neither an administrator nor a tenant. Requires --client-cert-auth",
     ),
     used(
         "client-cert-allowed-hostname",

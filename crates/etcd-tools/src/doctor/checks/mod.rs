@@ -3,6 +3,7 @@
 mod backups;
 mod case;
 
+mod identity;
 mod load;
 mod machine;
 mod members;
@@ -37,6 +38,7 @@ pub fn all(seen: &Seen, settings: &Settings, options: &Options, audience: Audien
                 members::check(&case, &mut found);
                 space::check(&case, &mut found);
                 load::check(&case, &mut found);
+                identity::check(&case, &mut found);
                 backups::check(&case, &mut found);
                 tenants::check(&case, &mut found);
                 tenant_margins::check(&case, &mut found);

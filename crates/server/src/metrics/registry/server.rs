@@ -273,6 +273,12 @@ pub(super) static OURS: &[MetricFamily] = &[
     ),
     same("kontiki_tenants", Gauge, &[], "Number of tenants being served, excluding the default tenant."),
     same("kontiki_tenants_deleted", Gauge, &[], "Number of deleted tenants that can still be undeleted."),
+    same(
+        "kontiki_tenants_strict_identity",
+        Gauge,
+        &[],
+        "1 if the cluster has tenants and this member runs in strict identity mode (--admin-cert-cn).",
+    ),
     same("kontiki_tenants_open", Gauge, &[], "Number of tenants that are open (not dormant) on this member."),
     same("kontiki_tenants_led", Gauge, &[], "Number of tenants for which this member is the Raft leader."),
     same("kontiki_tenants_leaderless", Gauge, &[], "Number of tenants for which this member sees no leader."),

@@ -1,0 +1,100 @@
+//! The flags `--admin-cert-cn` and `--require-tenant`, and what strict identity mode needs from the TLS flags.
+
+use std::collections::BTreeSet;
+
+use kontiki_cli::url::Url;
+use kontiki_cli::{ConfigError, value_error};
+use kontiki_server::is_tenant_certificate;
+use kontiki_tls::{TlsFiles, Validity};
+
+use crate::flags::Settings;
+
+const FLAG: &str = "admin-cert-cn";
+
+/// Which clients may use what.
+#[derive(Clone, Debug)]
+pub struct IdentitySettings {
+    /// The common names of the administrators. If there are any, the member runs in strict identity mode.
+    pub administrators: BTreeSet<String>,
+    /// Reject requests for the data of the default tenant.
+    pub requires_tenant: bool,
+}
+
+impl IdentitySettings {
+    pub fn settle(settings: &Settings) -> Result<IdentitySettings, ConfigError> {
+        let administrators: BTreeSet<String> = settings.list(FLAG).iter().map(|name| name.trim().to_owned()).collect();
+        if administrators.contains("") {
+            return Err(value_error(FLAG, "the list contains an empty name: remove the extra comma"));
+        }
+        if let Some(name) = administrators.iter().find(|name| is_tenant_certificate(name)) {
+            return Err(value_error(FLAG, format!("{name:?} names a tenant, so it cannot be an administrator")));
+        }
+        Ok(IdentitySettings { administrators, requires_tenant: settings.switch("require-tenant") })
+    }
+
+    /// In strict identity mode, checks that every client can present a certificate.
+    pub fn check_clients<'a>(
+        &self,
+        tls: &TlsFiles,
+        mut urls: impl Iterator<Item = &'a Url>,
+    ) -> Result<(), ConfigError> {
+        if self.administrators.is_empty() {
+            return Ok(());
+        }
+        if !tls.client_cert_auth {
+            return Err(value_error(
+                FLAG,
+                "requires --client-cert-auth, because clients are identified by certificate",
+            ));
+        }
+        urls.find(|url| !url.is_secure()).map_or(Ok(()), |url| {
+            Err(value_error(
+                FLAG,
+                format!(
+                    "requires TLS on all client URLs, but {url} uses plaintext. For health probes and metrics \
+                     without a certificate, use --listen-metrics-urls"
+                ),
+            ))
+        })
+    }
+
+    /// In strict identity mode, checks that a client's certificate is of no use on the peer port.
+    pub fn check_peers(
+        &self,
+        client: &TlsFiles,
+        peer: &TlsFiles,
+        urls: &[Url],
+        warnings: &mut Vec<String>,
+    ) -> Result<(), ConfigError> {
+        if self.administrators.is_empty() {
+            return Ok(());
+        }
+        if peer.trusted_ca_file.is_none() || !urls.iter().all(Url::is_secure) {
+            warnings.push(
+                "the peer port does not require a certificate, so a tenant that can reach it can bypass strict \
+                 identity mode: use https in --listen-peer-urls, and set --peer-trusted-ca-file"
+                    .to_owned(),
+            );
+            return Ok(());
+        }
+        let of_clients = authorities("trusted-ca-file", client);
+        let shared = authorities("peer-trusted-ca-file", peer).into_iter().find(|ca| of_clients.contains(ca));
+        match shared {
+            Some(ca) if peer.allowed_cn.is_empty() && peer.allowed_hostname.is_empty() => Err(value_error(
+                FLAG,
+                format!(
+                    "the CA {} is trusted for both clients and peers, so any client could connect to the peer port. \
+                     Use a separate CA in --peer-trusted-ca-file, or list the members in --peer-cert-allowed-cn or \
+                     --peer-cert-allowed-hostname",
+                    ca.name
+                ),
+            )),
+            Some(_) | None => Ok(()),
+        }
+    }
+}
+
+/// A file that cannot be read is reported when the ports are opened.
+fn authorities(flag: &'static str, tls: &TlsFiles) -> Vec<Validity> {
+    tls.trusted_ca_file.as_ref().and_then(|file| Validity::in_file(flag, file).ok()).unwrap_or_default()
+}
