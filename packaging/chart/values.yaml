@@ -47,6 +47,29 @@ tls:
   peer:
     secretName: ""
 
+# Multi-tenancy in strict identity mode: the members reject every client certificate that belongs neither to an
+# administrator nor to a tenant. Requires tls.client and tls.peer. Create the tenants with `kontiki tenant create`.
+tenants:
+  enabled: false
+  # The common names (CN) of the administrators' certificates. Include the name of the certificate in tls.client, which
+  # `kubectl exec POD -- kontiki …` uses.
+  adminNames: []
+  # The common name of the certificate in tls.peer. Required if the same CA issues client and peer certificates.
+  peerNames: []
+  # Reject requests for keys that select no tenant. Set to false if clients use the default tenant.
+  requireTenant: true
+  # The range from which `kontiki tenant create --port` assigns dedicated ports. The client Service forwards all of them.
+  firstPort: 24000
+  portCount: 0
+  # Additional Services, each of which forwards port 2379 to one tenant's dedicated port. For example, `shop: 24000`
+  # creates the Service NAME-tenant-shop. The certificate in tls.client must be valid for its host name.
+  services: {}
+  # Limits on each member. An empty value or 0 selects the default of --tenant-memory, --tenant-idle-timeout or
+  # --tenant-max-connections. Allow for `memory` in `resources`.
+  memory: ""
+  idleTimeout: ""
+  maxConnections: 0
+
 # Scheduled backups. Set either `to` or `claimName`. Put any other backup flags in `settings`; a restore also uses the
 # S3 flags set there.
 backup:

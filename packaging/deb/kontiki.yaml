@@ -34,3 +34,10 @@ initial-advertise-peer-urls: http://127.0.0.1:2380
 #  key-file: /etc/kontiki/member.key
 #  trusted-ca-file: /etc/kontiki/ca.crt
 #  client-cert-auth: true
+
+# To host tenants, enable TLS as above, with a separate CA for the peers, and then strict identity mode. It rejects every
+# client certificate that belongs neither to a tenant nor to one of these administrators.
+#admin-cert-cn: root
+# Reject requests for keys that select no tenant, instead of serving them from the default tenant.
+#require-tenant: true
+#tenant-ports: 24000-24999

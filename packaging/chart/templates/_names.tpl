@@ -38,7 +38,7 @@ http{{ if .Values.tls.peer.secretName }}s{{ end }}
 
 {{/* A hash of the values that the pods depend on. If it changes, Kubernetes replaces them. */}}
 {{- define "kontiki.podValues" -}}
-{{ list .Chart.Version .Chart.AppVersion (omit .Values "replicas" "confirmReplicas" "confirmRevision" "initialClusterState" "service" "serviceMonitor") | toJson | sha256sum }}
+{{ list .Chart.Version .Chart.AppVersion (include "kontiki.tenantFlags" .) (omit .Values "tenants" "replicas" "confirmReplicas" "confirmRevision" "initialClusterState" "service" "serviceMonitor") | toJson | sha256sum }}
 {{- end }}
 
 {{/* A flag from a name and a user's value. Kubernetes would expand $(NAME), and Helm would write large numbers as 1e+09. */}}

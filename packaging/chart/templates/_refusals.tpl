@@ -22,6 +22,9 @@
   {{- end }}
 {{- end }}
 
+{{- include "kontiki.tenantRefusals" . }}
+
+{{- $tenantFlags := include "kontiki.tenantFlags" . | fromJson }}
 {{- $flags := keys (.Values.settings | default dict) }}
 {{- range .Values.env }}
   {{- if hasPrefix "ETCD_" .name }}
@@ -29,6 +32,9 @@
   {{- end }}
 {{- end }}
 {{- range $flags }}
+  {{- if hasKey $tenantFlags . }}
+    {{- fail (printf "%s cannot be set in `settings` or `env`, because the values in `tenants` already set it." .) }}
+  {{- end }}
   {{- if eq . "force-new-cluster" }}
     {{- fail "force-new-cluster would turn every member into a separate single-member cluster. Remove this setting. To restore a backup, see `restore` in values.yaml." }}
   {{- end }}

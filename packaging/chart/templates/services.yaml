@@ -1,3 +1,4 @@
+{{- $tenants := include "kontiki.tenants" . | fromJson -}}
 # For clients: leads to the members that are ready.
 apiVersion: v1
 kind: Service
@@ -13,6 +14,24 @@ spec:
   selector: {{- include "kontiki.selector" . | nindent 4 }}
   ports:
     - { name: client, port: 2379, targetPort: client }
+    {{- range until (int $tenants.portCount) }}
+    {{- $port := add $tenants.firstPort . }}
+    - { name: tenant-{{ $port }}, port: {{ $port }} }
+    {{- end }}
+{{- range $tenant, $port := $tenants.services }}
+---
+# Leads to one tenant, whatever certificate the client has.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "kontiki.name" $ }}-tenant-{{ $tenant }}
+  namespace: {{ $.Release.Namespace | quote }}
+  labels: {{- include "kontiki.labels" $ | nindent 4 }}
+spec:
+  selector: {{- include "kontiki.selector" $ | nindent 4 }}
+  ports:
+    - { name: client, port: 2379, targetPort: {{ int $port }} }
+{{- end }}
 ---
 # Gives each member its host name. The members must find each other before they can become ready.
 apiVersion: v1

@@ -141,6 +141,9 @@ spec:
             - --backup-interval={{ $backup.interval }}
             - --backup-retention={{ $backup.retention }}
             {{- end }}
+            {{- range $flag, $value := include "kontiki.tenantFlags" . | fromJson }}
+            - {{ include "kontiki.flag" (list $flag $value) }}
+            {{- end }}
             {{- range $flag, $value := .Values.settings }}
             - {{ include "kontiki.flag" (list $flag $value) }}
             {{- end }}
