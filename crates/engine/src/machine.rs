@@ -131,6 +131,12 @@ pub trait StateMachine: Send + 'static {
         true
     }
 
+    /// The first entry that [`StateMachine::apply`] has accepted but that is still being executed on another thread.
+    /// Reads and calls that must see this entry wait. When this changes, post any event for the group.
+    fn first_unfinished(&self) -> Option<Index> {
+        None
+    }
+
     /// Bytes in memory that the last checkpoint does not contain.
     fn unsaved_bytes(&self) -> u64;
 

@@ -62,7 +62,7 @@ impl<S: StateMachine> Group<S> {
             self.reads.wanted = true;
             return;
         }
-        while let Some(call) = self.calls.next(self.replica.applied.index) {
+        while let Some(call) = self.calls.next(self.visible()) {
             let answer = self.replica.machine.call(call.at, &call.body);
             self.answer(shared, &call, Some(answer));
         }
