@@ -58,6 +58,7 @@ mod file;
 mod journal;
 mod kv;
 mod memory;
+mod pause;
 pub mod planted;
 mod read;
 mod reader;
@@ -82,6 +83,8 @@ pub use file::value_log::{KeptSegments, LogPart, ValueLog};
 pub use journal::JournalStart;
 pub use kontiki_checksummed_file::{BlockDamage, DamageKind};
 pub use kv::{Batch, Kv, Options};
+#[doc(hidden)]
+pub use pause::with_pauses;
 pub use read::events::EventPage;
 pub use reader::Reader;
 pub use reader::pages::{Found, RangePages};

@@ -39,6 +39,15 @@ impl Journal {
         self.lock().as_mut().map(std::mem::take)
     }
 
+    /// Adds the entries of another journal. `None` means that the other journal has overflowed.
+    pub(crate) fn extend(&mut self, later: Option<Vec<JournalEntry>>) {
+        let kept = self.0.get_mut().unwrap_or_else(PoisonError::into_inner);
+        match (kept.as_mut(), later) {
+            (Some(entries), Some(later)) if entries.len() + later.len() <= ENTRIES_MAX => entries.extend(later),
+            _ => *kept = None,
+        }
+    }
+
     /// Adds a command that was applied, if it belongs here.
     pub(crate) fn note(&mut self, index: u64, command: &Command, outcome: &Outcome) {
         let kept = self.0.get_mut().unwrap_or_else(PoisonError::into_inner);

@@ -8,6 +8,7 @@ use crate::apply::state::State;
 use crate::apply::txn::Executor;
 use crate::error::{Failure, KvError};
 use crate::memory::memtable::InFile;
+use crate::pause::pause;
 use crate::read::key_scan::KeyScan;
 use crate::read::moment::Moment;
 use crate::read::range;
@@ -211,6 +212,7 @@ impl<'s> RevisionWriter<'s> {
 
     /// Writes a version, and moves the key from one lease to another. Zero means no lease.
     fn write(&mut self, key: &[u8], prefix: &[u8], version: StoredVersion, in_file: InFile, lease: (i64, i64)) {
+        pause();
         let mut memtable = write(&self.state.view.active);
         memtable.push(prefix, version, self.state.index, in_file);
         let (from, to) = lease;

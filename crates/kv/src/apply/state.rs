@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kontiki_checksummed_file::lock::write;
 
-use crate::apply::auth::Auth;
+use crate::apply::auth::{Auth, SharedAuth};
 use crate::apply::digest::Digest;
 use crate::apply::journal::Journal;
 use crate::error::KvError;
@@ -44,7 +44,7 @@ pub(crate) struct State {
     /// The digest of everything that was applied.
     pub digest: Digest,
     /// Users, roles and tokens. They are also in their tables.
-    pub auth: Auth,
+    pub auth: SharedAuth,
     /// The alarms that are raised. They are also in their table, but every command needs them.
     pub alarms: BTreeSet<(Alarm, u64)>,
     /// The newest changes of users, roles and leases, if somebody follows them.
@@ -57,6 +57,8 @@ pub(crate) struct State {
     pub unlisted: u64,
     /// True after a command failed half way. Nothing more may be applied.
     pub stopped: bool,
+    /// True if this only serves reads while another thread applies commands to the real state.
+    pub is_stand_in: bool,
 }
 
 impl State {
@@ -67,7 +69,7 @@ impl State {
         let fences = Fences::load(&view)?;
         let alarms = alarms(&view)?.into_iter().map(|(member, alarm)| (alarm, member)).collect();
         let digest = Digest::of(digest);
-        let auth = Auth::load(&view)?;
+        let auth = SharedAuth(Arc::new(Auth::load(&view)?));
         let (shows_previous, stopped) = (true, false);
         let arena = Arena::default();
         Ok(State {
@@ -86,7 +88,39 @@ impl State {
             journal: Journal::default(),
             shows_previous,
             stopped,
+            is_stand_in: false,
         })
+    }
+
+    /// Replaces this state by a stand-in that shows the present revision, and returns the real state. This takes
+    /// constant time. The two share the active memtable, in which readers ignore versions above their revision.
+    pub(crate) fn detach(&mut self) -> State {
+        assert!(!self.is_stand_in, "one thread at a time applies commands");
+        let stand_in = State {
+            view: self.view.clone(),
+            fences: Fences::none(),
+            arena: Arena::default(),
+            auth: self.auth.clone(),
+            alarms: self.alarms.clone(),
+            // The journal stays with the readers, so that it never shows more than the state that they see.
+            journal: std::mem::take(&mut self.journal),
+            is_stand_in: true,
+            ..*self
+        };
+        let real = std::mem::replace(self, stand_in);
+        real.journal.begin(); // a reader may begin the stand-in's journal meanwhile
+        real
+    }
+
+    /// Exchanges this stand-in with the real state.
+    pub(crate) fn attach(&mut self, real: &mut State) {
+        assert!(self.is_stand_in && Arc::ptr_eq(&self.view.active, &real.view.active), "it stands in for this state");
+        self.journal.extend(real.journal.take());
+        std::mem::swap(self, real);
+        let stand_in = real;
+        std::mem::swap(&mut self.journal, &mut stand_in.journal);
+        // A checkpoint may have finished meanwhile. That changes where rows are found, but not the rows.
+        std::mem::swap(&mut self.view, &mut stand_in.view);
     }
 
     /// What reads see between two commands.
@@ -102,6 +136,7 @@ impl State {
 
     /// Records that everything up to an entry is applied.
     pub(crate) fn advance(&mut self, index: u64, term: u64) {
+        assert!(!self.is_stand_in, "entries are applied to the real state");
         let next = if planted(bug::LAST_ENTRY_APPLIED_AGAIN) && index == self.index { index } else { self.index + 1 };
         assert_eq!(index, next, "entries are applied in order, each once");
         self.index = index;

@@ -3,6 +3,7 @@
 //! Commands in the log and reads beside it use the same code.
 
 use crate::error::{Failure, KvError, OperationError};
+use crate::pause::pause;
 use crate::read::key_scan::KeyScan;
 use crate::read::moment::Moment;
 use crate::request::{
@@ -41,6 +42,7 @@ impl Path {
     fn extend(&mut self, moment: Moment<'_>, request: &TxnRequest) -> Result<(), KvError> {
         let mut succeeded = true;
         for compare in &request.compare {
+            pause();
             if !holds(moment, compare)? {
                 succeeded = false;
                 break;
@@ -103,6 +105,7 @@ fn execute(
     let operations = branch(request, succeeded);
     let mut responses = Vec::with_capacity(operations.len());
     for operation in operations {
+        pause();
         responses.push(match operation {
             RequestOp::Range(range) => {
                 executor.range(range).map(|(reply, revision)| ResponseOp::Range(reply, revision))?

@@ -91,6 +91,11 @@ impl Fences {
         Ok(Fences { blocks, dirty: Vec::new(), removed: Vec::new(), oversize: Vec::new() })
     }
 
+    /// No blocks, so that ranges are counted key by key. Such fences must not be changed.
+    pub(crate) fn none() -> Fences {
+        Fences { blocks: BTreeMap::new(), dirty: Vec::new(), removed: Vec::new(), oversize: Vec::new() }
+    }
+
     /// Counts a new key.
     pub(crate) fn created(&mut self, key: &[u8]) {
         let live = self.change(key, |live| live + 1);

@@ -8,6 +8,7 @@ use kontiki_checksummed_file::lock::read;
 use crate::error::KvError;
 use crate::file::base::Base;
 use crate::memory::memtable::Memtable;
+use crate::pause::pause;
 use crate::read::versions;
 use crate::read::view::View;
 use crate::rows::record::{Head, Version};
@@ -129,6 +130,7 @@ impl KeyScan {
     fn refill(&mut self, layer: usize) -> Result<(), KvError> {
         let layer_page = &mut self.layers[layer];
         let Some(from) = layer_page.next.take() else { return Ok(()) };
+        pause();
         layer_page.clear();
         let page = PageRequest { from, to: self.to.as_deref(), at: self.at, keys: self.page_keys, values: self.values };
         let base = &self.view.base;
@@ -206,8 +208,9 @@ impl LayerPage {
                 self.next = Some(prefix.to_vec());
                 return Ok(false);
             }
-            if let Some(version) = versions::from_head(base, Head::decode(head)?, (page.at, u32::MAX), page.values)? {
-                self.push(page, prefix, version);
+            match versions::from_head(base, Head::decode(head)?, (page.at, u32::MAX), page.values)? {
+                Some(version) => self.push(page, prefix, version),
+                None => pause(), // keys that were created later never fill the page
             }
             Ok(true)
         })

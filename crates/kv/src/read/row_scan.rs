@@ -4,6 +4,7 @@ use bytes::Bytes;
 use kontiki_checksummed_file::lock::read;
 
 use crate::error::KvError;
+use crate::pause::pause;
 use crate::read::view::View;
 use crate::table::Table;
 
@@ -68,6 +69,7 @@ impl<'v> RowScan<'v> {
             return Ok(());
         }
         let Some(from) = self.layers[layer].next.take() else { return Ok(()) };
+        pause();
         let to = self.to.as_deref();
         let mut rows = Vec::new();
         match self.view.memtables().nth(layer) {

@@ -9,6 +9,7 @@ mod corruption;
 mod costs;
 mod crash_points;
 mod decoders;
+mod detached;
 mod disagreements;
 mod large_values;
 

@@ -21,6 +21,7 @@ mod tests;
 mod tokens;
 
 use std::collections::BTreeMap;
+use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -50,6 +51,24 @@ pub(crate) struct Auth {
     pub(crate) users: BTreeMap<Arc<str>, Arc<User>>,
     pub(crate) roles: BTreeMap<Arc<str>, Arc<Role>>,
     pub(crate) tokens: Tokens,
+}
+
+/// The tables, shared with a [stand-in](crate::Kv::detach) until they are changed.
+#[derive(Clone, Debug)]
+pub(crate) struct SharedAuth(pub Arc<Auth>);
+
+impl Deref for SharedAuth {
+    type Target = Auth;
+
+    fn deref(&self) -> &Auth {
+        &self.0
+    }
+}
+
+impl DerefMut for SharedAuth {
+    fn deref_mut(&mut self) -> &mut Auth {
+        Arc::make_mut(&mut self.0)
+    }
 }
 
 impl Default for Auth {
