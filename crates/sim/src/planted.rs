@@ -136,6 +136,7 @@ pub const PLANTED: &[Planted] = &[
     Planted { number: 151, profile: "tenants", breaks: &[] },
     Planted { number: 152, profile: "tenants", breaks: &[] },
     Planted { number: 153, profile: "tenants", breaks: &[] },
+    Planted { number: 159, profile: "tenants", breaks: &[] },
     Planted { number: 160, profile: "shard-recovery", breaks: &[] },
     Planted { number: 161, profile: "shard-recovery", breaks: &[] },
     Planted { number: 162, profile: "shard-recovery", breaks: &["liveness", "backups catch up"] },

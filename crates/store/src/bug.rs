@@ -59,3 +59,6 @@ pub const FORMER_TENANT_NOT_FENCED: u8 = 153;
 
 /// A snapshot counts as installed although a disk error has halted the tenant's replica.
 pub const FAILED_INSTALL_COUNTS: u8 = 154;
+
+/// A tenant's linearizable reads do not wait for the entries that a worker is still executing.
+pub const READS_OVERTAKE_WORKER: u8 = 159;

@@ -623,7 +623,10 @@ impl StateMachine for StoreMachine {
 
     fn observe(&mut self, progress: Progress) {
         self.link.counters.observe(progress);
-        self.link.counters.state_bytes.store(self.kv.size(), Relaxed);
+        // The engine must not wait for the memtable that a job is filling.
+        if !self.kv.is_detached() {
+            self.link.counters.state_bytes.store(self.kv.size(), Relaxed);
+        }
     }
 }
 
@@ -636,9 +639,10 @@ impl SnapshotSource for Rows {
     }
 }
 
-mod apply;
+pub(crate) mod apply;
 mod conflict;
 mod duties;
+mod execute;
 pub(crate) mod receiving;
 mod resting;
 mod rests;

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use kontiki_raft::{Attributes, Configuration, GroupId, NodeId};
 use kontiki_store::WatchBounds;
-use kontiki_store::tenants::{Host, HostOptions, Roster, Template, TenantMachine};
-use kontiki_world::DirectoryLock;
+use kontiki_store::tenants::{Background, Host, HostOptions, Roster, Template, TenantMachine};
+use kontiki_world::{DirectoryLock, Random};
 
 use super::world::{Resident, SharedWorld, World};
 use super::{backups, clients, stale};
@@ -59,6 +59,23 @@ impl Tenants {
     }
 }
 
+/// Runs each worker after a random delay, so that reads, checkpoints, snapshots and faults meet unfinished jobs.
+fn delayed_workers(birth: &Birth, random: Random) -> Background {
+    let spawner = birth.spawner.clone();
+    let scope = birth.scope;
+    let random = Mutex::new(random);
+    Arc::new(move |work| {
+        let mut random = random.lock().unwrap_or_else(PoisonError::into_inner);
+        let longest_ms = if random.one_in(10) { 1_500 } else { 20 };
+        let delay = spawner.sleep(Duration::from_millis(random.below(longest_ms)));
+        let task = async move {
+            delay.await;
+            work();
+        };
+        spawner.spawn_in(scope, Box::pin(task));
+    })
+}
+
 impl Subject for Tenants {
     type Machine = TenantMachine;
 
@@ -88,7 +105,12 @@ impl Subject for Tenants {
         let lock = Arc::new(DirectoryLock::unshared(Path::new(MEMBER_DIR)));
         let mut flags = options(&birth, WatchBounds::default());
         flags.auth.token_ttl = TOKEN_TTL;
-        let template = Template::of(&flags);
+        let mut template = Template::of(&flags);
+        let mut random = stream(self.seed, purpose::CLIENTS, 59);
+        if random.one_in(2) {
+            template.operations_in_turn = 0;
+        }
+        let apply_in_background = delayed_workers(&birth, random);
         let options = HostOptions {
             member_dir: MEMBER_DIR.into(),
             lock: Arc::clone(&lock),
@@ -103,6 +125,7 @@ impl Subject for Tenants {
             open_after_write: Duration::ZERO, // so that tenants become dormant many times in a run
             environment: environment(&birth),
             spawn: Arc::new(move |task| spawner.spawn_in(scope, task)),
+            apply_in_background,
         };
         let mut parts = Host::open(options).map_err(|error| refusal(member, &error))?;
         let settings = self.world().backups.clone();

@@ -25,7 +25,11 @@ impl CorruptionCheck {
 
     /// Records the digest of the current state.
     pub fn mark(&mut self, kv: &Kv) {
-        let (index, digest) = kv.digest();
+        self.mark_digest(kv.digest());
+    }
+
+    /// Records a result of [`Kv::digest`].
+    pub fn mark_digest(&mut self, (index, digest): (u64, u64)) {
         self.marks.note(Mark { index, digest });
     }
 

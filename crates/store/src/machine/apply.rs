@@ -1,59 +1,104 @@
 //! Applies committed entries in three steps: first all of them change the state, then their events go to the watches,
-//! and then the clients that wait here receive their responses.
+//! and then the clients that wait here receive their responses. The first step can run on another thread.
 
 use std::sync::Arc;
 
 use kontiki_engine::{Committed, MachineError};
-use kontiki_kv::{Command, MemberCommand, Outcome, Reply};
-use kontiki_raft::{Configuration, NodeId};
+use kontiki_kv::{Command, Kv, Outcome, Reply};
+use kontiki_world::Clock;
 
-use super::{StoreMachine, failure, kv_failure};
-use crate::digests::CorruptionCheck;
-use crate::entry::Proposal;
+use super::execute::{Batch, Executed, Executor};
+use super::{StoreMachine, kv_failure};
 use crate::error::StoreError;
-use crate::link::Applied;
+use crate::link::{Applied, Link};
 use crate::status::Counters;
-use crate::{bootstrap, fence};
 
-/// A command that was applied.
-struct Executed {
-    /// The member where a client waits for the result, and the client's token.
-    member: u64,
-    token: u64,
-    term: u64,
-    command: Command,
-    outcome: Outcome,
+/// Entries that another thread executes, with the state that they change.
+pub(crate) struct Job {
+    kv: Kv,
+    entries: Vec<Committed>,
+    member_id: u64,
+    fence: u64,
+    link: Arc<Link>,
+    clock: Arc<dyn Clock>,
 }
 
-/// The result of applying entries.
-#[derive(Default)]
-struct Batch {
-    executed: Vec<Executed>,
-    /// The last configuration among the entries.
-    configuration: Option<Arc<Configuration>>,
-    /// The state file failed. The entries before that were applied.
-    failed: Option<MachineError>,
-    /// One of the entries has founded the tenants.
-    has_founded: bool,
-    /// One of the entries was a fence.
-    has_fenced: bool,
-    /// The tokens of this member's clients whose commands the fence has rejected.
-    fenced_out: Vec<u64>,
+/// The result of a [`Job`].
+pub(crate) struct Finished {
+    kv: Kv,
+    batch: Result<Batch, MachineError>,
+}
+
+impl Job {
+    /// Executes the entries. Nobody sees their effects before [`StoreMachine::finish_job`].
+    pub fn run(mut self) -> Finished {
+        let executor = Executor { member_id: self.member_id, fence: self.fence, link: &self.link, clock: &*self.clock };
+        let batch = executor.execute(&mut self.kv, self.entries);
+        Finished { kv: self.kv, batch }
+    }
+}
+
+impl Finished {
+    /// The commands that were executed.
+    pub fn commands(&self) -> impl Iterator<Item = &Command> {
+        self.batch.iter().flat_map(|batch| &batch.executed).map(|executed| &executed.command)
+    }
 }
 
 impl StoreMachine {
     pub(super) fn apply_committed(&mut self, entries: Vec<Committed>) -> Result<(), MachineError> {
-        if let Some(error) = self.unreadable.take() {
-            return Err(kv_failure(error));
+        self.check_leases()?;
+        let executor = Executor {
+            member_id: self.options.member_id,
+            fence: self.fence,
+            link: &self.link,
+            clock: &*self.options.clock,
+        };
+        let batch = executor.execute(&mut self.kv, entries)?;
+        self.conclude(batch)
+    }
+
+    /// Prepares entries for another thread. Until the job is finished, the caller must neither apply further entries nor
+    /// begin a checkpoint. If the state is replaced meanwhile, it must drop the job's result.
+    pub(crate) fn begin_job(&mut self, entries: Vec<Committed>) -> Result<Job, MachineError> {
+        self.check_leases()?;
+        Ok(Job {
+            kv: self.kv.detach(),
+            entries,
+            member_id: self.options.member_id,
+            fence: self.fence,
+            link: Arc::clone(&self.link),
+            clock: Arc::clone(&self.options.clock),
+        })
+    }
+
+    /// Makes the effects of a job visible. Returns what they replace, which can take long to drop.
+    pub(crate) fn finish_job(&mut self, Finished { mut kv, batch }: Finished) -> Result<Kv, MachineError> {
+        self.kv.attach(&mut kv);
+        self.conclude(batch?)?;
+        // If one job follows another, no tick finds the state attached.
+        if self.leading {
+            self.run_clock().map_err(kv_failure)?;
         }
-        let Batch { mut executed, configuration, failed, has_founded, has_fenced, fenced_out } =
-            self.execute(entries)?;
-        if has_fenced {
+        Ok(kv)
+    }
+
+    fn check_leases(&mut self) -> Result<(), MachineError> {
+        self.unreadable.take().map_or(Ok(()), |error| Err(kv_failure(error)))
+    }
+
+    /// Everything that follows the change of the state.
+    fn conclude(&mut self, batch: Batch) -> Result<(), MachineError> {
+        let Batch { mut executed, configuration, failed, founders, fence, fenced_out, digests } = batch;
+        if fence > self.fence {
+            self.fence = fence;
             self.publish_fence();
         }
-        if has_founded {
+        if let Some(founders) = founders {
+            self.founders.get_or_insert_with(|| Arc::new(founders));
             self.publish_founders();
         }
+        digests.into_iter().for_each(|digest| self.corruption.mark_digest(digest));
         if failed.is_none() {
             self.corruption.mark(&self.kv);
         }
@@ -68,70 +113,6 @@ impl StoreMachine {
             self.link.answer_proposals(fenced_out.into_iter().map(|token| (token, Err(StoreError::Stopped))));
         }
         failed.map_or(Ok(()), Err)
-    }
-
-    /// Changes the state.
-    fn execute(&mut self, entries: Vec<Committed>) -> Result<Batch, MachineError> {
-        let mut done = Batch { executed: Vec::with_capacity(entries.len()), ..Batch::default() };
-        let mut batch = self.kv.batch();
-        batch.show_previous(self.link.hub.shows_previous());
-        batch.limit_events(self.link.hub.events_needed());
-        let mut since = self.options.clock.now();
-        for Committed { index, term, command, configuration } in entries {
-            let Some(command) = command else {
-                if let Some(configuration) = configuration {
-                    if let Err(error) = batch.apply(index.0, term.0, &settle(&configuration)) {
-                        done.failed = Some(kv_failure(error));
-                        break;
-                    }
-                    done.configuration = Some(configuration);
-                } else {
-                    batch.skip(index.0, term.0);
-                }
-                continue;
-            };
-            if let Some(founders) = bootstrap::decode_entry(&command) {
-                self.founders.get_or_insert_with(|| Arc::new(founders));
-                batch.skip(index.0, term.0);
-                done.has_founded = true;
-                continue;
-            }
-            if let Some(epoch) = fence::decode_entry(&command) {
-                self.fence = self.fence.max(epoch);
-                batch.skip(index.0, term.0);
-                done.has_fenced = true;
-                continue;
-            }
-            let Proposal { member, token, epoch, proposer, command } = Proposal::read(command).map_err(|error| {
-                failure(format_args!(
-                    "cannot decode log entry {index}: {error}; it may have been written by a newer version of Kontiki"
-                ))
-            })?;
-            let awaited = member == self.options.member_id;
-            if fence::rejects(self.fence, epoch, &command) {
-                batch.skip(index.0, term.0);
-                done.fenced_out.extend(awaited.then_some(token));
-                continue;
-            }
-            let outcome = match batch.apply_as(index.0, term.0, &proposer, &command, awaited) {
-                Ok(outcome) => outcome,
-                Err(error) => {
-                    done.failed = Some(kv_failure(error));
-                    break;
-                }
-            };
-            Counters::add(&self.link.counters.events, batch.take_unlisted_events());
-            let now = self.options.clock.now();
-            self.link.slow.applied(now.saturating_sub(since), &command, &outcome);
-            since = now;
-            done.executed.push(Executed { member, token, term: term.0, command, outcome });
-            if CorruptionCheck::marks_behind(index.0) {
-                drop(batch);
-                self.corruption.mark(&self.kv);
-                batch = self.kv.batch();
-            }
-        }
-        Ok(done)
     }
 
     /// Gives the events to the watches. The leases' clock and the counters follow, too.
@@ -197,10 +178,4 @@ impl StoreMachine {
         }
         Counters::add(&counters.events, outcome.events.len() as u64);
     }
-}
-
-/// The command that updates the state's table of members after a change of the configuration.
-fn settle(configuration: &Configuration) -> Command {
-    let member = |id: NodeId| (id.0, configuration.is_learner(id));
-    Command::Membership(MemberCommand::Settle { members: configuration.members().into_iter().map(member).collect() })
 }

@@ -16,7 +16,8 @@ impl StoreMachine {
         if !self.clock.runs() && self.kv.applied().1 == self.term {
             self.clock.start();
         }
-        if let Some((from, count)) = self.clock.wants() {
+        // While a job runs, the table of leases can be ahead of the clock.
+        if let Some((from, count)) = self.clock.wants().filter(|_| !self.kv.is_detached()) {
             let rows = self.kv.reader().lease_rows(from, count)?;
             self.clock.load(&rows);
         }
@@ -30,7 +31,7 @@ impl StoreMachine {
         id: i64,
         answer: impl Fn(&mut LeaseClock) -> LeaseAnswer,
     ) -> Option<LeaseAnswer> {
-        if !self.clock.runs() {
+        if !self.clock.runs() || self.clock.may_lack(id) && self.kv.is_detached() {
             return None;
         }
         if self.clock.may_lack(id)

@@ -18,7 +18,8 @@ use tokio::sync::watch;
 use super::error::TenantError;
 use super::machine::TenantMachine;
 use super::membership::{Roster, is_from_before_force};
-use super::site::{SharedEngine, Site, Spawn, Template};
+use super::pool::{Background, Pool};
+use super::site::{APPLY_WORKERS_MAX, FILE_WORKERS_MAX, SharedEngine, Site, Spawn, Template};
 use super::slot::{Active, Replica, Session, Slot};
 use crate::auth;
 use crate::bug;
@@ -60,6 +61,8 @@ pub struct HostOptions {
     pub environment: Surroundings,
     /// Runs the tasks of open tenants.
     pub spawn: Spawn,
+    /// Runs the workers that apply long commands.
+    pub apply_in_background: Background,
 }
 
 /// The parts that the caller must run.
@@ -172,10 +175,33 @@ impl Tenant {
         self.slot.shared().replica.delayed += 1;
     }
 
-    /// The time that this member has spent applying its commands since the last call.
+    /// The time that this member has spent applying its commands since the last call, except for range writes.
     #[must_use]
     pub fn take_apply_time(&self) -> Duration {
         std::mem::take(&mut self.slot.shared().apply_time)
+    }
+
+    /// Waits until the tenant may propose a command that covers a range of keys: this member has applied the earlier
+    /// ones, and their CPU time is paid for. Every member applies them, so it does not matter where they were proposed.
+    pub async fn until_range_writes_are_paid(&self) {
+        let mut is_counted = false;
+        loop {
+            let percent = self.slot.cpu_percent();
+            let wait = self.slot.shared().range_writes.wait(self.slot.site.now(), percent);
+            if wait.is_zero() {
+                return;
+            }
+            if !std::mem::replace(&mut is_counted, true) {
+                self.count_delay();
+            }
+            self.slot.site.sleep(wait).await;
+        }
+    }
+
+    /// Keeps the tenant and its attachment from becoming dormant for this long, unless memory is short.
+    pub fn keep_open_for(&self, time: Duration) {
+        let mut shared = self.slot.shared();
+        shared.keep_until = shared.keep_until.max(self.slot.site.now() + time);
     }
 
     /// Something that the caller keeps with the tenant until that becomes dormant. It must not contain the store.
@@ -260,7 +286,8 @@ impl Host {
         let site = Arc::new(Site {
             dir,
             space: space.clone(),
-            lock: Arc::downgrade(&lock),
+            file_workers: Pool::new(FILE_WORKERS_MAX, Arc::clone(&environment.aside), &lock),
+            apply_workers: Pool::new(APPLY_WORKERS_MAX, options.apply_in_background, &lock),
             identity,
             auth: auth::Settings::new(&template.auth, &environment)?,
             template,
@@ -273,7 +300,7 @@ impl Host {
             idle_timeout_ms: options.idle_timeout_ms,
             open_after_write: options.open_after_write,
             queued: Arc::default(),
-            workers: Mutex::default(),
+            last_turn: Mutex::default(),
             must_erase: false.into(),
             unsettled: Mutex::default(),
         });

@@ -20,6 +20,9 @@
 //! | `machine` | the state machine: a store that is open, or only the position of its last checkpoint |
 //! | `slot` | what that state machine shares with its clients |
 //! | `site` | what all slots share |
+//! | `pool` | the queues of the threads that open files and apply long commands |
+//! | `cpu` | shares the CPU between long work and the other tenants' requests |
+//! | `effort` | decides which commands are long |
 //! | `files` | the directory of one tenant |
 //! | `usage` | what monitoring reads about each tenant |
 //! | `backup_age` | how far a tenant's backups lag behind its data |
@@ -31,6 +34,8 @@ mod admin;
 mod backup_age;
 mod backups;
 mod copying;
+mod cpu;
+mod effort;
 mod error;
 mod fences;
 mod files;
@@ -42,6 +47,7 @@ mod leaders;
 mod machine;
 mod membership;
 mod plan;
+mod pool;
 mod ports;
 mod site;
 mod slot;
@@ -53,11 +59,13 @@ pub use crate::backup_tokens::{BackupToken, BackupTokens};
 pub use crate::catalog::{Limits, NAME_BYTES_MAX, Record, State, lineage};
 pub use admin::{Change, Port, Replace, Which};
 pub use backup_age::{BackupAge, BackupSurvey};
+pub use cpu::run_yielding;
 pub use error::{TenantError, check_name};
 pub use host::{Figures, Host, HostOptions, HostParts, Tenant};
 pub use identity::{Bound, Identities};
 pub use machine::TenantMachine;
 pub use membership::Roster;
+pub use pool::Background;
 pub use site::{MEMORY_BYTES_DEFAULT, Spawn, Template};
 pub use slot::Replica;
 pub use tenancy::Tenants;

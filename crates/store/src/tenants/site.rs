@@ -1,20 +1,21 @@
 //! What the tenants of a member share: their settings, their engine, and the threads that open and close their files.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use kontiki_engine::{Settings, Timings};
 use kontiki_kv::Options as KvOptions;
 use kontiki_raft::GroupId;
-use kontiki_world::DirectoryLock;
 
 use super::files::Files;
+use super::pool::Pool;
+pub(super) use super::pool::Urgency;
 use crate::auth;
 use crate::data_dir::{Identity, StateDir};
-use crate::environment::{Surroundings, Work};
+use crate::environment::Surroundings;
 use crate::link::lock;
 use crate::mailbox::Request;
 use crate::options::{Options, Upkeep};
@@ -28,7 +29,10 @@ pub(super) const IDLE_TIMEOUT_MS_DEFAULT: u64 = 30_000;
 /// The members have compared their digests this long after a change.
 pub(super) const COMPARED_AFTER: Duration = Duration::from_secs(16);
 /// Most threads that open and close files. They mostly wait for the disk.
-const WORKERS_MAX: usize = 8;
+pub(super) const FILE_WORKERS_MAX: usize = 8;
+/// Most threads that apply commands. A tenant occupies at most one. There are more of them than cores, because they take
+/// turns: a short batch should share the CPU with long ones instead of waiting for their end.
+pub(super) const APPLY_WORKERS_MAX: usize = 64;
 /// The least time between two tenants that become dormant. Each needs some syncs, and thousands at once would hold up the log.
 const CLOSE_EVERY: Duration = Duration::from_millis(25);
 
@@ -42,6 +46,8 @@ pub struct Template {
     pub engine: Settings,
     /// Of their log.
     pub log: kontiki_log::Options,
+    /// A batch with more single-key operations than this is applied by a worker, outside the engine's turn.
+    pub operations_in_turn: usize,
     pub(super) kv: KvOptions,
     pub(super) watch: WatchBounds,
     pub(super) upkeep: Upkeep,
@@ -67,11 +73,13 @@ impl Template {
                 checkpoint_age: Duration::from_secs(60),
                 trailing_entries: engine.trailing_entries.min(500),
                 trailing_bytes: engine.trailing_bytes.min(1 << 20),
-                // The others wait while a tenant's entries are applied.
+                // The other tenants wait while these entries are read from the log.
                 apply_bytes_max: engine.apply_bytes_max.min(256 << 10),
                 ..engine
             },
             log: options.tuning.log,
+            // Applying this many takes about as long as handing them to a worker and back.
+            operations_in_turn: 32,
             kv: KvOptions { cache_bytes: 2 << 20, ..options.tuning.kv },
             watch: WatchBounds { queued_bytes: watch.queued_bytes.min(1 << 20), ..watch },
             // The operator may have no login in a tenant, and so could not lower its alarm.
@@ -94,30 +102,12 @@ pub(super) trait SharedEngine: Send + Sync {
     fn halt(&self, group: GroupId);
 }
 
-/// Whether a client waits for some work.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Urgency {
-    Now,
-    Later,
-}
-
-#[derive(Default)]
-pub(super) struct Workers {
-    now: VecDeque<Work>,
-    later: VecDeque<Work>,
-    running: usize,
-    /// The last [turn to close](Site::turn_to_close) that was given out.
-    last_turn: Duration,
-}
-
 /// What the tenants of a member share.
 pub(super) struct Site {
     /// Has a directory for each tenant.
     pub dir: PathBuf,
     /// The same, as the place where their writes wait for space.
     pub space: StateDir,
-    /// Work on files begins only while the member has its data directory.
-    pub lock: Weak<DirectoryLock>,
     pub identity: Identity,
     pub template: Template,
     pub environment: Surroundings,
@@ -132,7 +122,10 @@ pub(super) struct Site {
     pub open_after_write: Duration,
     /// Bytes that wait for the watches of all tenants.
     pub queued: Arc<AtomicUsize>,
-    pub workers: Mutex<Workers>,
+    pub file_workers: Arc<Pool>,
+    pub apply_workers: Arc<Pool>,
+    /// The last [turn to close](Site::turn_to_close) that was given out.
+    pub last_turn: Mutex<Duration>,
     /// The log may contain the bytes of a removed tenant.
     pub must_erase: AtomicBool,
     /// Groups whose leader or members have changed, or that still need a change. Others need no look until the cluster changes.
@@ -168,38 +161,14 @@ impl Site {
     }
 
     /// Runs work on files in the background. In a simulation that happens within this call, so the caller must hold no lock.
-    pub fn work(self: &Arc<Site>, urgency: Urgency, work: impl FnOnce() + Send + 'static) {
-        let mut workers = lock(&self.workers);
-        match urgency {
-            Urgency::Now => workers.now.push_back(Box::new(work)),
-            Urgency::Later => workers.later.push_back(Box::new(work)),
-        }
-        if workers.running == WORKERS_MAX {
-            return;
-        }
-        workers.running += 1;
-        drop(workers);
-        let site = Arc::clone(self);
-        (self.environment.aside)(Box::new(move || {
-            while let Some(work) = site.next_work() {
-                if let Some(_lock) = site.lock.upgrade() {
-                    work();
-                }
-            }
-        }));
+    pub fn work(&self, urgency: Urgency, work: impl FnOnce() + Send + 'static) {
+        self.file_workers.add(urgency, Box::new(work));
     }
 
     /// Reserves a time at which an idle tenant may save and close its state.
     pub fn turn_to_close(&self, now: Duration) -> Duration {
-        let mut workers = lock(&self.workers);
-        workers.last_turn = now.max(workers.last_turn + CLOSE_EVERY);
-        workers.last_turn
-    }
-
-    fn next_work(&self) -> Option<Work> {
-        let mut workers = lock(&self.workers);
-        let work = workers.now.pop_front().or_else(|| workers.later.pop_front());
-        workers.running -= usize::from(work.is_none());
-        work
+        let mut last_turn = lock(&self.last_turn);
+        *last_turn = now.max(*last_turn + CLOSE_EVERY);
+        *last_turn
     }
 }

@@ -14,6 +14,7 @@ use kontiki_world::before;
 use tokio::sync::{Notify, watch};
 
 use super::backup_age::BackupTracker;
+use super::cpu::RangeWrites;
 use super::error::TenantError;
 use super::files::{Files, OpenError};
 use super::site::Site;
@@ -104,8 +105,9 @@ pub(super) struct Shared {
     /// Memory is short, so the state machine should make a checkpoint.
     pub must_save: bool,
     pub unsaved_bytes: u64,
-    /// Time of the engine's thread that the tenant has not paid for yet.
+    /// The time spent applying commands that the server has not charged to the tenant yet.
     pub apply_time: Duration,
+    pub range_writes: RangeWrites,
     /// The state has had everything that was committed when this process started.
     pub has_caught_up: bool,
     /// The engine has the replica, or the order to create it.
@@ -153,6 +155,11 @@ impl Slot {
             None if self.id == DIRECTORY => "(tenant directory)".to_owned(),
             None => format!("{:x}", self.id),
         }
+    }
+
+    /// The tenant's CPU limit. Zero means none.
+    pub fn cpu_percent(&self) -> u32 {
+        self.record.borrow().as_ref().map_or(0, |record| record.limits.cpu_percent)
     }
 
     pub fn post(&self, request: Request) -> bool {

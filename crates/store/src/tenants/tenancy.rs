@@ -230,6 +230,7 @@ pub(crate) fn attach(
             open_after_write: COMPARED_AFTER,
             environment: store.0.environment.clone(),
             spawn: Arc::new(move |task| drop(runtime.spawn(task))),
+            apply_in_background: Arc::clone(&store.0.environment.aside),
         };
         let Ok(opened) = tokio::task::spawn_blocking(move || Host::open(options)).await else { return };
         if let Err(error) = opened.and_then(|parts| member.run(parts, &router, &store)) {

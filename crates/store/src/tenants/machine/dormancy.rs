@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use kontiki_engine::{Committed, MachineError, Progress, StateMachine};
+use kontiki_engine::{MachineError, Progress, StateMachine};
 
 use super::{Condition, Open, Opening, TenantMachine};
 use crate::catalog::DIRECTORY;
@@ -97,24 +97,6 @@ impl TenantMachine {
         }
     }
 
-    pub(super) fn apply_to_store(&mut self, entries: Vec<Committed>) -> Result<(), MachineError> {
-        let now = self.slot.site.now();
-        let has_commands = entries.iter().any(|entry| entry.command.is_some());
-        if has_commands {
-            self.keep_open(now + self.slot.site.idle_timeout());
-            if self.slot.shared().replica.configuration.voters.len() > 1 {
-                self.keep_open(now + self.slot.site.open_after_write);
-            }
-        }
-        let open = self.open.as_mut().expect("the caller has checked that the store is open");
-        open.changed = has_commands.then_some(now).or(open.changed);
-        open.machine.set_time(now);
-        let applied = open.machine.apply(entries);
-        let time = self.slot.site.now().saturating_sub(now);
-        self.slot.shared().apply_time += time;
-        applied
-    }
-
     /// Asks a worker to open the store, if that is possible and has not happened yet.
     pub(super) fn begin_opening(&mut self, urgency: Urgency) {
         let is_due = match self.opening {
@@ -146,6 +128,10 @@ impl TenantMachine {
         let delivery = self.slot.shared().delivery.take().filter(|(generation, _)| *generation == self.generation);
         if let Some((_, opened)) = delivery.filter(|_| self.condition == Condition::Sound) {
             self.receive_store(opened, now);
+        }
+        let collected = self.collect_job(now);
+        if let Err(damage) = self.contain(collected) {
+            self.report_damage(&damage.reason);
         }
         if let Some(reason) = self.open.as_ref().and_then(|open| open.link.stop_reason.borrow().clone()) {
             self.halt(&reason.to_string());
@@ -192,13 +178,19 @@ impl TenantMachine {
                 return self.set_active(true);
             }
         };
+        self.report_damage(&damage);
+    }
+
+    /// Closes a corrupt store, and makes the engine repair the replica.
+    fn report_damage(&mut self, damage: &str) {
         tracing::warn!(tenant = self.slot.name(), damage, "a tenant's state file is unusable");
         self.condition = Condition::Damaged;
         self.shut();
         self.slot.post(Request::Damaged);
     }
 
-    /// Tells a store what it has missed. Clients get it only after that, so the engine's confirmation of a read covers it.
+    /// Tells a store what it has missed. Clients get it only after that, so the engine's confirmation of a read covers
+    /// the backlog, whether that is applied or still in a job.
     fn adopt(&mut self, Opened { mut machine, session, close }: Opened) -> Result<(), MachineError> {
         let now = self.slot.site.now();
         for source in self.sources.iter().filter_map(Weak::upgrade) {
@@ -215,6 +207,8 @@ impl TenantMachine {
             changed: None,
             ticked: now,
             turn_to_close: Duration::ZERO,
+            running: None,
+            leases_held_until: Duration::ZERO,
         };
         self.open = Some(Box::new(open));
         let backlog = std::mem::take(&mut self.backlog);
@@ -236,6 +230,10 @@ impl TenantMachine {
     }
 
     fn review_open(&mut self, now: Duration) {
+        if self.running().is_some() {
+            self.wants_tick = true; // and it stays open
+            return;
+        }
         let leads = self.leads();
         self.sources.retain(|source| source.strong_count() > 0);
         let is_needed = self.progress.mending || !self.sources.is_empty() || self.slot.id == DIRECTORY;
@@ -309,6 +307,7 @@ impl TenantMachine {
 
     /// Ends the store for its clients and tasks. Dropping the result closes its file.
     pub(super) fn take_store(&mut self) -> Option<(Box<Open>, Option<Session>)> {
+        self.abandon_job();
         let open = self.open.take()?;
         self.note.meta = open.machine.checkpointed();
         open.machine.abandon();

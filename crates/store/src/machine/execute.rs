@@ -1,0 +1,122 @@
+//! The first step of applying entries: changing the state.
+
+use std::sync::Arc;
+
+use kontiki_engine::{Committed, MachineError};
+use kontiki_kv::{Command, Kv, MemberCommand, Outcome};
+use kontiki_raft::{Configuration, NodeId};
+use kontiki_world::Clock;
+
+use super::{failure, kv_failure};
+use crate::digests::CorruptionCheck;
+use crate::entry::Proposal;
+use crate::link::Link;
+use crate::status::Counters;
+use crate::{bootstrap, fence};
+
+/// A command that was applied.
+pub(super) struct Executed {
+    /// The member where a client waits for the result, and the client's token.
+    pub member: u64,
+    pub token: u64,
+    pub term: u64,
+    pub command: Command,
+    pub outcome: Outcome,
+}
+
+/// The result of applying entries.
+#[derive(Default)]
+pub(super) struct Batch {
+    pub executed: Vec<Executed>,
+    /// The last configuration among the entries.
+    pub configuration: Option<Arc<Configuration>>,
+    /// The state file failed. The entries before that were applied.
+    pub failed: Option<MachineError>,
+    /// The initial members of the tenant directory, if one of the entries has bootstrapped it.
+    pub founders: Option<Configuration>,
+    /// The highest fence after the entries.
+    pub fence: u64,
+    /// The tokens of this member's clients whose commands the fence has rejected.
+    pub fenced_out: Vec<u64>,
+    /// The indexes and digests at which the members compare their states.
+    pub digests: Vec<(u64, u64)>,
+}
+
+/// What the execution of entries needs besides the state.
+pub(super) struct Executor<'a> {
+    pub member_id: u64,
+    /// The highest fence before the entries.
+    pub fence: u64,
+    pub link: &'a Link,
+    pub clock: &'a dyn Clock,
+}
+
+impl Executor<'_> {
+    /// Changes the state.
+    pub fn execute(&self, kv: &mut Kv, entries: Vec<Committed>) -> Result<Batch, MachineError> {
+        let mut done = Batch { executed: Vec::with_capacity(entries.len()), fence: self.fence, ..Batch::default() };
+        let mut batch = kv.batch();
+        batch.show_previous(self.link.hub.shows_previous());
+        batch.limit_events(self.link.hub.events_needed());
+        let mut since = self.clock.now();
+        for Committed { index, term, command, configuration } in entries {
+            let Some(command) = command else {
+                if let Some(configuration) = configuration {
+                    if let Err(error) = batch.apply(index.0, term.0, &settle(&configuration)) {
+                        done.failed = Some(kv_failure(error));
+                        break;
+                    }
+                    done.configuration = Some(configuration);
+                } else {
+                    batch.skip(index.0, term.0);
+                }
+                continue;
+            };
+            if let Some(founders) = bootstrap::decode_entry(&command) {
+                done.founders.get_or_insert(founders);
+                batch.skip(index.0, term.0);
+                continue;
+            }
+            if let Some(epoch) = fence::decode_entry(&command) {
+                done.fence = done.fence.max(epoch);
+                batch.skip(index.0, term.0);
+                continue;
+            }
+            let Proposal { member, token, epoch, proposer, command } = Proposal::read(command).map_err(|error| {
+                failure(format_args!(
+                    "cannot decode log entry {index}: {error}; it may have been written by a newer version of Kontiki"
+                ))
+            })?;
+            let awaited = member == self.member_id;
+            if fence::rejects(done.fence, epoch, &command) {
+                batch.skip(index.0, term.0);
+                done.fenced_out.extend(awaited.then_some(token));
+                continue;
+            }
+            let outcome = match batch.apply_as(index.0, term.0, &proposer, &command, awaited) {
+                Ok(outcome) => outcome,
+                Err(error) => {
+                    done.failed = Some(kv_failure(error));
+                    break;
+                }
+            };
+            Counters::add(&self.link.counters.events, batch.take_unlisted_events());
+            let now = self.clock.now();
+            self.link.slow.applied(now.saturating_sub(since), &command, &outcome);
+            since = now;
+            done.executed.push(Executed { member, token, term: term.0, command, outcome });
+            if CorruptionCheck::marks_behind(index.0) {
+                drop(batch);
+                done.digests.push(kv.digest());
+                batch = kv.batch();
+            }
+        }
+        Ok(done)
+    }
+}
+
+/// The command that updates the state's table of members after a change of the configuration.
+fn settle(configuration: &Configuration) -> Command {
+    let member = |id: NodeId| (id.0, configuration.is_learner(id));
+    Command::Membership(MemberCommand::Settle { members: configuration.members().into_iter().map(member).collect() })
+}
