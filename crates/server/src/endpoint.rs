@@ -19,6 +19,7 @@ use crate::grpc::Metadata;
 use crate::identity::{Client, Identifier};
 use crate::options::ServerOptions;
 use crate::selection::Selection;
+use crate::share::{Lane, Mode};
 use crate::shared::Server;
 use crate::tenant_connections::TenantConnections;
 use crate::tenant_names::in_certificate;
@@ -141,8 +142,11 @@ impl Endpoint {
             return Box::pin(web::respond(&self.server, self.kind, arrival.secure, request));
         };
         Box::pin(async move {
+            let lane = selection.lane;
             match selection.server(&self.server, None).await {
-                Ok(server) => meter(&server, Box::pin(web::respond(&server, self.kind, arrival.secure, request))).await,
+                Ok(server) => {
+                    meter(&server, lane, Box::pin(web::respond(&server, self.kind, arrival.secure, request))).await
+                }
                 Err(status) => web::refuse(&status),
             }
         })
@@ -157,6 +161,7 @@ fn call_tenant(
     respond: SendResponse<Bytes>,
 ) -> BoxFuture<'_, ()> {
     Box::pin(async move {
+        let lane = selection.lane;
         let server = selection.server(default, Metadata::read(request.headers()).ok().as_ref()).await;
         let server = match server {
             Ok(server) => server,
@@ -166,12 +171,12 @@ fn call_tenant(
             return grpc::refuse(respond, &errors::store(StoreError::TooManyRequests));
         };
         // Each layer would have a copy of a future that is not boxed, in every call that waits.
-        meter(&server, Box::pin(call::serve(&server, unsent, request, respond))).await;
+        meter(&server, lane, Box::pin(call::serve(&server, unsent, request, respond))).await;
     })
 }
 
-async fn meter<F: Future>(server: &Server, work: F) -> F::Output {
-    server.tenant.as_ref().expect("a selection leads to a tenant").share.meter(work).await
+async fn meter<F: Future>(server: &Server, lane: Lane, work: F) -> F::Output {
+    server.tenant.as_ref().expect("a selection leads to a tenant").share.meter(Mode::of(lane), work).await
 }
 
 /// In the certificate of a tenant, only the part after the tenant names a user.

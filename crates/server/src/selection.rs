@@ -14,6 +14,7 @@ use tonic::Status;
 use crate::errors;
 use crate::grpc::{Metadata, within};
 use crate::identity::{Certificate, Client};
+use crate::share::Lane;
 use crate::shared::Server;
 use crate::shared::tenant::Way;
 use crate::tenant_names::{in_host, in_path};
@@ -28,6 +29,8 @@ pub(crate) struct Selection {
     /// Tenants in host names and in the path.
     names: Vec<String>,
     way: Way,
+    /// The lane in which the request begins.
+    pub lane: Lane,
 }
 
 impl Selection {
@@ -61,7 +64,8 @@ impl Selection {
             .flatten()
             .map(|(_, name)| name.to_ascii_lowercase())
             .chain(path.map(|(name, _)| name.to_owned()));
-        let selection = Selection { port, certificate, names: names.collect(), way };
+        let lane = Lane::of_path(path.map_or(request.uri().path(), |(_, rest)| rest));
+        let selection = Selection { port, certificate, names: names.collect(), way, lane };
         let mut uri = request.uri().clone().into_parts();
         if let Some((_, rest)) = path {
             uri.path_and_query = rest.parse().ok();
@@ -94,10 +98,10 @@ impl Selection {
             let server = default.for_tenant(host, tenant, self.way);
             let scope = server.tenant.as_ref().expect("it is the server of a tenant");
             let share = &scope.share;
-            if !share.debt().is_zero() {
+            if !share.debt(self.lane).is_zero() {
                 scope.tenant.count_delay();
             }
-            if share.admit().await { Ok(server) } else { Err(errors::store(StoreError::TooManyRequests)) }
+            if share.admit(self.lane).await { Ok(server) } else { Err(errors::store(StoreError::TooManyRequests)) }
         })
         .await
     }

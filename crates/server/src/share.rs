@@ -1,103 +1,174 @@
-//! A tenant's share of a member. Calls, bytes and processor time all cost *time*, as the tenant's limits say: with 1,000 calls a
-//! second, a call costs a millisecond. A tenant that has spent more time than has passed waits. So it is slowed down, and fails only
-//! if thousands of its calls pile up.
+//! A tenant's share of a member. A tenant that exceeds its limits is slowed down, and its calls fail only if thousands of
+//! them pile up. Work that can take long leaves the threads that serve connections.
 
+mod account;
+mod lane;
+
+use std::cell::Cell;
 use std::future::{Future, poll_fn};
 use std::pin::pin;
-use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::task::Poll;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
-use kontiki_store::tenants::Limits;
-use tokio::sync::Semaphore;
+use kontiki_store::tenants::{Limits, run_yielding};
+use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// A tenant that was quiet may spend this much at once.
-const BURST: Duration = Duration::from_millis(100);
-/// One huge response must not stop a tenant's other calls for longer, such as those that keep its leases.
-const DEBT_MAX: Duration = Duration::from_secs(1);
-/// Most calls that wait to begin.
+use self::account::{Account, SHORT_DEBT_MAX};
+pub(crate) use self::lane::Lane;
+
+/// Most calls that wait to begin in one lane.
 const WAITING_MAX: usize = 5_000;
 /// Most calls and streams of gRPC that have begun, over all connections. Each takes memory, also if its client does not read.
 const OPEN_MAX: usize = 12_000;
+/// How often a call checks whether a large debt has been paid, or forgiven because the limits have changed.
+const POLL: Duration = Duration::from_millis(250);
 
+/// How [`Share::meter`] runs a future.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Mode {
+    lane: Lane,
+    /// The future may compute for a long time, so the thread hands its other tasks to another thread first.
+    may_block: bool,
+    /// The future does not run at all while its lane is deep in debt. Otherwise it is only slowed down, so that the
+    /// response to an expensive write is not held back until that write is paid for.
+    waits_in_full: bool,
+}
+
+impl Mode {
+    /// For a new call.
+    pub fn of(lane: Lane) -> Mode {
+        Mode { lane, may_block: false, waits_in_full: false }
+    }
+
+    /// For a task that the current call spawns. In the bulk lane, such a task reads a range.
+    pub fn inherited() -> Mode {
+        let lane = MODE.get().lane;
+        Mode { lane, may_block: lane == Lane::Bulk, waits_in_full: lane == Lane::Bulk }
+    }
+}
+
+thread_local! {
+    /// The mode of the future that this thread is polling.
+    static MODE: Cell<Mode> = const { Cell::new(UNMETERED) };
+}
+
+const UNMETERED: Mode = Mode { lane: Lane::Ordinary, may_block: false, waits_in_full: false };
+
+/// The calls that wait in one lane.
 #[derive(Debug)]
-struct Account {
-    limits: Limits,
-    /// Everything that was spent is paid for at this time.
-    paid: Instant,
+struct Queue {
+    /// Those who wait for a debt to be paid go on one by one, in order.
+    line: tokio::sync::Mutex<()>,
+    /// Calls that have begun come first, so new ones join that line one at a time.
+    entrance: tokio::sync::Mutex<()>,
+    /// Held by the one call that may block a thread.
+    thread: tokio::sync::Mutex<()>,
+    waiting: Semaphore,
 }
 
 /// A tenant's share.
 #[derive(Debug)]
 pub(crate) struct Share {
     account: Mutex<Account>,
-    /// Those who wait go on one by one, in order.
-    line: tokio::sync::Mutex<()>,
-    /// Calls that have begun come first, so new ones join that line one at a time.
-    entrance: tokio::sync::Mutex<()>,
-    waiting: Semaphore,
+    queues: [Queue; Lane::COUNT],
     open: Semaphore,
+    /// For the one read that may run on a background thread.
+    background: Arc<Semaphore>,
+    /// For the one write that may cover a range of keys.
+    range_write: Arc<Semaphore>,
 }
 
 impl Share {
     pub fn new(limits: Limits) -> Share {
-        let account = Mutex::new(Account { limits, paid: Instant::now() });
-        Share {
-            account,
+        let queue = |_| Queue {
             line: Default::default(),
             entrance: Default::default(),
+            thread: Default::default(),
             waiting: Semaphore::new(WAITING_MAX),
+        };
+        Share {
+            account: Mutex::new(Account::new(limits, Instant::now())),
+            queues: std::array::from_fn(queue),
             open: Semaphore::new(OPEN_MAX),
+            background: Arc::new(Semaphore::new(1)),
+            range_write: Arc::new(Semaphore::new(1)),
         }
     }
 
     fn account(&self) -> MutexGuard<'_, Account> {
-        self.account.lock().unwrap_or_else(PoisonError::into_inner)
+        let mut account = self.account.lock().unwrap_or_else(PoisonError::into_inner);
+        account.settle(Instant::now());
+        account
     }
 
     pub fn set_limits(&self, limits: Limits) {
-        self.account().limits = limits;
+        self.account().set_limits(limits);
     }
 
-    /// Spends `amount` of something of which the tenant has so much in a second. Zero means no limit.
-    fn spend(&self, amount: f64, per_second: impl FnOnce(&Limits) -> f64) {
-        let mut account = self.account();
-        let per_second = per_second(&account.limits);
-        if per_second > 0.0 {
-            let (now, cost) =
-                (Instant::now(), Duration::from_secs_f64((amount / per_second).min(DEBT_MAX.as_secs_f64())));
-            account.paid = (account.paid.max(now) + cost).min(now + BURST + DEBT_MAX);
-        }
-    }
-
+    /// Charges the lane of the current call.
     pub fn spend_bytes(&self, bytes: usize) {
-        self.spend(bytes as f64, |limits| limits.bytes_per_second as f64);
+        self.account().spend(MODE.get().lane, bytes as f64, |limits| limits.bytes_per_second as f64);
     }
 
-    pub fn spend_processor(&self, time: Duration) {
-        self.spend(time.as_secs_f64(), |limits| f64::from(limits.cpu_percent) / 100.0);
+    pub fn spend_processor(&self, lane: Lane, time: Duration) {
+        self.account().spend(lane, time.as_secs_f64(), |limits| f64::from(limits.cpu_percent) / 100.0);
     }
 
-    /// How long a call would have to wait.
-    pub fn debt(&self) -> Duration {
-        self.account().paid.saturating_duration_since(Instant::now() + BURST)
+    /// How long a call in this lane would have to wait.
+    pub fn debt(&self, lane: Lane) -> Duration {
+        self.account().time_to_pay(lane)
     }
 
-    /// Waits until there is no debt. Others wait until the result is dropped.
-    async fn turn(&self) -> Option<tokio::sync::MutexGuard<'_, ()>> {
-        if self.debt().is_zero() {
-            return None;
+    /// Only the bulk lane can owe this much.
+    fn is_deep_in_debt(&self, lane: Lane) -> bool {
+        self.account().debt(lane) > SHORT_DEBT_MAX
+    }
+
+    /// Waits until the lane's debt is paid. Others wait until the result is dropped.
+    async fn turn(&self, lane: Lane, waits_in_full: bool) -> Option<tokio::sync::MutexGuard<'_, ()>> {
+        while !self.debt(lane).is_zero() {
+            let turn = self.queues[lane as usize].line.lock().await;
+            if !self.is_deep_in_debt(lane) {
+                let debt = self.debt(lane);
+                if !debt.is_zero() {
+                    tokio::time::sleep(debt).await;
+                }
+                return Some(turn);
+            }
+            // Nobody holds the line for the long time that this debt takes.
+            drop(turn);
+            tokio::time::sleep(POLL).await;
+            if !waits_in_full {
+                break;
+            }
         }
-        let turn = self.line.lock().await;
-        let debt = self.debt();
+        None
+    }
+
+    /// Waits until the bulk lane has paid what it owes. This takes no lock, because [`Share::meter`] could need that
+    /// lock to poll the caller.
+    async fn until_bulk_is_paid(&self) {
+        while self.is_deep_in_debt(Lane::Bulk) {
+            tokio::time::sleep(POLL).await;
+        }
+        let debt = self.debt(Lane::Bulk);
         if !debt.is_zero() {
             tokio::time::sleep(debt).await;
         }
-        Some(turn)
     }
 
-    pub async fn until_paid(&self) {
-        drop(self.turn().await);
+    /// Waits until the tenant may occupy a background thread, for as long as the result exists.
+    pub async fn background_turn(&self) -> Option<OwnedSemaphorePermit> {
+        let turn = Arc::clone(&self.background).acquire_owned().await.ok();
+        self.until_bulk_is_paid().await;
+        turn
+    }
+
+    /// Waits until the tenant's earlier range writes at this member have ended.
+    pub async fn range_write_turn(&self) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.range_write).acquire_owned().await.ok()
     }
 
     /// Counts a call for as long as the result exists. None if there are too many.
@@ -106,22 +177,59 @@ impl Share {
     }
 
     /// Waits until a new call may begin. False if too many wait.
-    pub async fn admit(&self) -> bool {
-        let Ok(_waiting) = self.waiting.try_acquire() else { return false };
-        let _entrance = self.entrance.lock().await;
-        let _turn = self.turn().await;
-        self.spend(1.0, |limits| limits.requests_per_second.into());
+    pub async fn admit(&self, lane: Lane) -> bool {
+        let queue = &self.queues[lane as usize];
+        let Ok(_waiting) = queue.waiting.try_acquire() else { return false };
+        let _entrance = queue.entrance.lock().await;
+        let _turn = self.turn(lane, true).await;
+        self.account().spend(lane, 1.0, |limits| limits.requests_per_second.into());
         true
     }
 
-    /// Runs a future only while there is no debt, and spends the processor time that it takes.
-    pub async fn meter<F: Future>(&self, future: F) -> F::Output {
+    /// Moves the current call to the bulk lane, and waits until it may begin there. False if too many wait.
+    pub async fn move_to_bulk(&self) -> bool {
+        let mode = MODE.get();
+        if mode.lane == Lane::Bulk {
+            return true;
+        }
+        // Otherwise a flood of lists would use up the request rate of the calls behind them.
+        self.account().refund_call(mode.lane);
+        let is_admitted = self.admit(Lane::Bulk).await;
+        if is_admitted {
+            MODE.set(Mode { lane: Lane::Bulk, ..MODE.get() });
+        }
+        is_admitted
+    }
+
+    /// Lets the rest of the current call compute for a long time without delaying other connections.
+    pub async fn allow_blocking(&self) {
+        let mode = MODE.get();
+        if !mode.may_block {
+            MODE.set(Mode { may_block: true, ..mode });
+            tokio::task::yield_now().await; // the mode applies from the next poll on
+        }
+    }
+
+    /// Runs long work on the current thread, and charges a lane for it.
+    pub fn run_long<T>(&self, lane: Lane, work: impl FnOnce() -> T) -> T {
+        let began = Instant::now();
+        let (result, time) = run_yielding(move || began.elapsed(), work);
+        self.spend_processor(lane, time);
+        result
+    }
+
+    /// Runs a future only while its lane has no debt, and charges the CPU time that it takes.
+    pub async fn meter<F: Future>(&self, mut mode: Mode, future: F) -> F::Output {
         let mut future = pin!(future);
         loop {
-            let turn = self.turn().await;
-            let began = Instant::now();
-            let polled = poll_fn(|context| Poll::Ready(future.as_mut().poll(context))).await;
-            self.spend_processor(began.elapsed());
+            let turn = self.turn(mode.lane, mode.waits_in_full).await;
+            let thread = if mode.may_block { Some(self.queues[mode.lane as usize].thread.lock().await) } else { None };
+            // The call that had the thread before may have run up a debt.
+            if mode.waits_in_full && self.is_deep_in_debt(mode.lane) {
+                continue;
+            }
+            let polled = poll_fn(|context| Poll::Ready(self.poll(&mut mode, future.as_mut(), context))).await;
+            drop(thread);
             drop(turn);
             if let Poll::Ready(output) = polled {
                 return output;
@@ -131,20 +239,42 @@ impl Share {
             poll_fn(|_| if std::mem::replace(&mut is_woken, true) { Poll::Ready(()) } else { Poll::Pending }).await;
         }
     }
+
+    /// Polls a future once. The future may change its mode.
+    fn poll<F: Future>(
+        &self,
+        mode: &mut Mode,
+        future: std::pin::Pin<&mut F>,
+        context: &mut Context<'_>,
+    ) -> Poll<F::Output> {
+        MODE.set(*mode);
+        let polled = if mode.may_block && Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread {
+            tokio::task::block_in_place(|| self.run_long(mode.lane, || future.poll(context)))
+        } else {
+            let began = Instant::now();
+            let polled = future.poll(context);
+            self.spend_processor(MODE.get().lane, began.elapsed());
+            polled
+        };
+        *mode = MODE.replace(UNMETERED);
+        polled
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use super::account::BURST;
     use super::*;
 
     const NONE: Limits =
         Limits { quota_bytes: None, requests_per_second: 0, bytes_per_second: 0, cpu_percent: 0, watches: 0 };
+    const PATIENCE: Duration = Duration::from_secs(30);
 
     #[tokio::test]
     async fn calls_beyond_the_burst_wait_for_their_time() {
         let (share, began) = (Share::new(Limits { requests_per_second: 100, ..NONE }), Instant::now());
         for _ in 0..31 {
-            assert!(share.admit().await);
+            assert!(share.admit(Lane::Ordinary).await);
         }
         assert!(began.elapsed() >= Duration::from_millis(300) - BURST);
     }
@@ -156,17 +286,37 @@ mod tests {
             std::thread::sleep(Duration::from_millis(30));
             tokio::task::yield_now().await;
         };
-        share.meter(work).await;
+        share.meter(Mode::of(Lane::Ordinary), work).await;
         assert!(began.elapsed() >= Duration::from_millis(300) - BURST);
     }
 
-    #[test]
-    fn debts_are_limited_and_zero_is_no_limit() {
+    #[tokio::test]
+    async fn a_debt_of_the_bulk_lane_stops_only_new_bulk_calls() {
+        let share = Share::new(Limits { cpu_percent: 1, ..NONE });
+        share.spend_processor(Lane::Bulk, Duration::from_secs(5));
+        let others = async {
+            assert!(share.admit(Lane::Vital).await);
+            assert!(share.admit(Lane::Ordinary).await);
+            share.meter(Mode::of(Lane::Bulk), async {}).await;
+        };
+        tokio::select! {
+            _ = share.meter(Mode::of(Lane::Ordinary), share.move_to_bulk()) => panic!("a list began"),
+            finished = tokio::time::timeout(PATIENCE, others) => finished.unwrap(),
+        }
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn a_call_that_may_block_leaves_the_thread_to_others() {
         let share = Share::new(NONE);
-        share.spend_bytes(usize::MAX);
-        assert_eq!(share.debt(), Duration::ZERO);
-        share.set_limits(Limits { bytes_per_second: 1, ..NONE });
-        (0..3).for_each(|_| share.spend_bytes(usize::MAX));
-        assert!(share.debt() > Duration::ZERO && share.debt() <= DEBT_MAX);
+        let call = async move {
+            let work = async {
+                share.allow_blocking().await;
+                let (sender, receiver) = std::sync::mpsc::channel();
+                tokio::spawn(async move { sender.send(()) });
+                receiver.recv_timeout(PATIENCE)
+            };
+            share.meter(Mode::of(Lane::Ordinary), work).await
+        };
+        assert_eq!(tokio::spawn(call).await.unwrap(), Ok(()));
     }
 }

@@ -3,6 +3,7 @@
 mod connections;
 mod control_planes;
 mod copies;
+mod cpu;
 mod data;
 mod identity;
 mod isolation;

@@ -124,6 +124,9 @@ async fn decide<R: NeedsPermission>(server: &Server, method: Method, request: &R
         audit::refused(method, &subject.user, &needs, "cannot determine the permissions that the request requires");
         return Err(errors::operation(OperationError::PermissionDenied));
     }
+    if needs.iter().any(|need| matches!(need, Need::LeaseKeys(..) | Need::AllLeases)) {
+        server.allow_blocking().await; // a lease can have any number of keys
+    }
     if let Err(failure) = server.store.permit(&subject, &needs).await {
         // Authentication may have been switched off without this member knowing it yet. Then calls without a user are
         // allowed.

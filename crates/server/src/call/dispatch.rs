@@ -4,11 +4,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kontiki_api::rpc::RangeResponse;
+use kontiki_api::rpc::{RangeRequest, RangeResponse};
 use kontiki_store::StoreError;
 use prost::Message;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tokio::task::AbortHandle;
 use tonic::Status;
 
 use crate::access::{self, NeedsPermission, NoRequest};
@@ -20,6 +21,9 @@ use crate::services::{
     auth, cluster, compact, delete_range, election, health, lease, lock, maintenance, pair_wire, put, range, txn,
 };
 use crate::shared::Server;
+
+/// A larger request can have tens of thousands of operations to decode and check.
+const DECODED_AT_ONCE_MAX: usize = 64 * 1024;
 
 /// An encoding of messages.
 pub(crate) trait Codec {
@@ -86,6 +90,9 @@ pub(crate) async fn unary<C: Codec>(
     method: Method,
     body: Bytes,
 ) -> Result<UnaryResponse, Status> {
+    if body.len() > DECODED_AT_ONCE_MAX {
+        server.allow_blocking().await;
+    }
     if method == Method::Range {
         return ranged::<C>(server, body).await;
     }
@@ -106,13 +113,16 @@ async fn short<C: Codec>(server: &Arc<Server>, method: Method, body: Bytes) -> R
 /// A range of more than a few keys is read and encoded on its own task, so that the connection's other calls are not
 /// delayed.
 async fn ranged<C: Codec>(server: &Arc<Server>, body: Bytes) -> Result<UnaryResponse, Status> {
-    let request = C::decode(body)?;
+    let request: RangeRequest = C::decode(body)?;
     let pass = access::admit(server, Method::Range, &request).await?;
-    if !range::is_long(&request) {
+    // Even a range with a small limit may count or skip any number of keys, which must not delay other tenants.
+    let is_tenants_list = server.tenant.is_some() && !request.range_end.is_empty();
+    if !is_tenants_list && !range::is_long(&request) {
         let response = range::range(pass.server(server), request).await?;
         pass.confirm(server)?;
         return C::encode_range(response).map(UnaryResponse::Whole);
     }
+    server.begin_bulk().await?;
     let asked = Arc::clone(server);
     let task = server.spawn(async move {
         let ranged = range::long(pass.server(&asked), request).await?;
@@ -122,10 +132,24 @@ async fn ranged<C: Codec>(server: &Arc<Server>, body: Bytes) -> Result<UnaryResp
             Ranged::Long(response) => Ok(UnaryResponse::Long(response)),
         }
     });
+    let _abort = AbortOnDrop(task.abort_handle());
     task.await.unwrap_or_else(|_| Err(errors::store(StoreError::Stopped)))
 }
 
+/// Ends a read whose client has given up, so that it costs nothing more.
+struct AbortOnDrop(AbortHandle);
+
+impl Drop for AbortOnDrop {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
 async fn rare<C: Codec>(server: &Arc<Server>, method: Method, body: Bytes) -> Result<Bytes, Status> {
+    // Most of these can go through all leases, users or waiters for a lock.
+    if !matches!(method, Method::Status | Method::HealthCheck) {
+        server.allow_blocking().await;
+    }
     match method {
         Method::Compact => respond!(C, server, method, body, compact::compact),
         Method::LeaseTimeToLive => respond!(C, server, method, body, lease::time_to_live),

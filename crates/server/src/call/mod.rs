@@ -267,6 +267,9 @@ async fn stream(
     responses: &mut ResponseStream,
 ) -> Result<(), Status> {
     access::enter(server, method).await?;
+    if matches!(method, Method::RangeStream | Method::Snapshot) {
+        server.begin_bulk().await?;
+    }
     match method {
         Method::Watch => watch::serve(server, counters, requests, responses).await,
         Method::LeaseKeepAlive => lease_keep_alive::serve(server, counters, requests, responses).await,

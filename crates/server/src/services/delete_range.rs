@@ -18,6 +18,9 @@ pub(crate) async fn delete_range(
     let is_long = !request.range_end.is_empty();
     let request = convert::delete_range_request(request);
     check_delete_range(&request).map_err(errors::operation)?;
+    if is_long {
+        server.begin_bulk().await?;
+    }
     let applied = server.propose_in_turn(Command::DeleteRange(request), is_long).await.map_err(errors::store)?;
     let header = server.header_at(applied.revision, applied.term);
     match applied.reply {

@@ -76,6 +76,7 @@ pub(crate) async fn observe(
     requests: &mut MessageReader,
     responses: &mut ResponseStream,
 ) -> Result<(), Status> {
+    server.allow_blocking().await; // an election can have any number of candidates
     let request: LeaderRequest = only_request(counters, requests).await?;
     access::admit(server, Method::Observe, &request).await?;
     let mut observer = Observer::new(server, &request.name);

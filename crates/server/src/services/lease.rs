@@ -47,6 +47,7 @@ pub(crate) async fn leases(
     server: &Server,
     _request: rpc::LeaseLeasesRequest,
 ) -> Result<rpc::LeaseLeasesResponse, Status> {
+    server.begin_bulk().await?;
     server.store.read_barrier().await.map_err(errors::store)?;
     let reader = server.store.reader();
     let leases = reader.leases().map_err(|error| server.read_failed(error.into()))?;

@@ -52,27 +52,21 @@ pub(crate) fn defragment(server: &Server) -> rpc::DefragmentResponse {
 /// A checksum of the current state. It can be compared between members of one cluster at the same revision, but not
 /// with etcd.
 pub(crate) async fn hash(server: &Server) -> Result<rpc::HashResponse, Status> {
-    let (turn, reader) = (server.long_turn().await, server.store.reader());
+    server.begin_bulk().await?;
+    let reader = server.store.reader();
     let header = server.header(reader.revision());
-    let hash = server
-        .apart(move || {
-            let _turn = turn;
-            reader.hash()
-        })
-        .await?;
+    let hash = server.apart(move || reader.hash()).await?;
     Ok(rpc::HashResponse { header: Some(header), hash })
 }
 
 /// A checksum of everything that is readable up to a revision. It is equal on members with equal data. A checksum that
 /// was reported once stays the same after a compaction.
 pub(crate) async fn hash_kv(server: &Server, request: rpc::HashKvRequest) -> Result<rpc::HashKvResponse, Status> {
-    let (turn, reader) = (server.long_turn().await, server.store.reader());
+    server.begin_bulk().await?;
+    let reader = server.store.reader();
     let header = server.header(reader.revision());
     let hashes = server.hashes.clone();
-    let sum = move || {
-        let _turn = turn;
-        hashes.settle(request.revision, reader.hash_kv(request.revision))
-    };
+    let sum = move || hashes.settle(request.revision, reader.hash_kv(request.revision));
     let sum = server.apart(sum).await?;
     Ok(rpc::HashKvResponse {
         header: Some(header),

@@ -25,8 +25,12 @@ pub(crate) async fn txn(server: &Server, request: rpc::TxnRequest) -> Result<rpc
     let is_long = server.tenant.is_some() && has_ranges(&request);
     let request = convert::txn_request(request, server.settings.txn_ops_max).map_err(errors::operation)?;
     check(&request, server.settings.txn_ops_max).map_err(errors::operation)?;
+    if is_long {
+        server.begin_bulk().await?;
+    }
     if reads != Reads::No {
-        return read(server, request, reads, short).await;
+        // Even a range with a small limit may count or skip any number of keys.
+        return read(server, request, reads, short && !is_long).await;
     }
     let nested_reads = (!writes(&request)).then(|| request.clone());
     // The default tenant stays full until an operator acts, as in etcd.
@@ -77,7 +81,9 @@ async fn read_apart(server: &Server, request: TxnRequest) -> Result<(TxnReply, T
         let _turn = turn; // lasts until the read ends, even if the client does not wait for it
         Ok(within_limit(reader.txn_read_within(&request, bytes_max as usize))?.map(|reply| (reply, request)))
     };
-    server.apart(read).await?.ok_or_else(|| {
+    let reply = server.apart(read).await?;
+    server.allow_blocking().await; // the response can be large
+    reply.ok_or_else(|| {
         Status::resource_exhausted(format!(
             "etcdserver: the response is larger than {} MiB; read the ranges in separate requests at the same revision",
             bytes_max >> 20

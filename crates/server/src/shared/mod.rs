@@ -25,6 +25,7 @@ use crate::methods::{METHODS, Method, MethodInfo};
 use crate::metrics::Metrics;
 use crate::options::{Console, Feature, Versions};
 use crate::origins::Origins;
+use crate::share::{Lane, Mode};
 use crate::tenant_status::TenantStatus;
 use crate::traces::Traces;
 use crate::traffic::Traffic;
@@ -127,11 +128,17 @@ impl Server {
         &self,
         read: impl FnOnce() -> Result<T, Failure> + Send + 'static,
     ) -> Result<T, Status> {
-        let share = self.tenant.as_ref().map(|scope| Arc::clone(&scope.share));
+        let scope = self.tenant.clone();
+        let turn = match &scope {
+            Some(scope) => scope.share.background_turn().await,
+            None => None,
+        };
         let read = move || {
-            let began = Instant::now();
-            let result = read();
-            share.inspect(|share| share.spend_processor(began.elapsed()));
+            let Some(scope) = scope else { return read() };
+            let _turn = turn; // lasts until the read ends, even if the client does not wait for it
+            let result = scope.share.run_long(Lane::Bulk, read);
+            // Dormancy would cancel the debt.
+            scope.tenant.keep_open_for(scope.share.debt(Lane::Bulk));
             result
         };
         match tokio::task::spawn_blocking(read).await {
@@ -148,7 +155,8 @@ impl Server {
         let Some(scope) = &self.tenant else { return tokio::spawn(work) };
         let share = Arc::clone(&scope.share);
         let work: futures_util::future::BoxFuture<'static, T> = Box::pin(work);
-        tokio::spawn(async move { share.meter(work).await })
+        let mode = Mode::inherited();
+        tokio::spawn(async move { share.meter(mode, work).await })
     }
 
     pub(crate) fn new(store: Store, settings: Settings, metrics: Metrics, stopping: watch::Receiver<bool>) -> Server {

@@ -8,13 +8,15 @@ use kontiki_kv::{Command, Member, Proposer};
 use kontiki_store::tenants::{Host, Tenant};
 use kontiki_store::{Applied, Store, StoreError};
 use tokio::sync::{OwnedSemaphorePermit, watch};
+use tonic::Status;
 
 use super::Server;
 use super::hashes::Hashes;
 use super::refused_compaction::RefusedCompaction;
 use super::turns::Turns;
+use crate::errors;
 use crate::metrics::Metrics;
-use crate::share::Share;
+use crate::share::{Lane, Share};
 use crate::tenant_names::HOST_LABEL;
 use crate::traffic::Traffic;
 
@@ -72,7 +74,7 @@ impl Server {
             }
         });
         own.share.set_limits(limits);
-        own.share.spend_processor(tenant.take_apply_time());
+        own.share.spend_processor(Lane::Ordinary, tenant.take_apply_time());
         let store = tenant.store().acting_for(Proposer::Anonymous);
         Arc::new(Server {
             metrics: Arc::clone(&own.metrics),
@@ -96,32 +98,49 @@ impl Server {
         })
     }
 
-    /// Work that may read all keys runs on threads that all tenants share. So a tenant does one such thing at a time, and has paid
-    /// for it before the next begins. None for the default tenant.
-    pub(crate) async fn long_turn(&self) -> Option<OwnedSemaphorePermit> {
-        let scope = self.tenant.as_ref()?;
-        let turn = self.turns.sort().await;
-        scope.share.until_paid().await;
-        turn
+    /// Moves a tenant's call to its bulk lane, because the cost of the call grows with the tenant's data.
+    pub(crate) async fn begin_bulk(&self) -> Result<(), Status> {
+        let Some(scope) = &self.tenant else { return Ok(()) };
+        if !scope.share.debt(Lane::Bulk).is_zero() {
+            scope.tenant.count_delay();
+        }
+        let is_admitted = Box::pin(scope.share.move_to_bulk()).await;
+        if is_admitted { Ok(()) } else { Err(errors::store(StoreError::TooManyRequests)) }
     }
 
-    /// Proposes a command that `is_long` if it goes through ranges of keys.
+    /// Lets the rest of a tenant's call compute for a long time without delaying its neighbors.
+    pub(crate) async fn allow_blocking(&self) {
+        if let Some(scope) = &self.tenant {
+            Box::pin(scope.share.allow_blocking()).await;
+        }
+    }
+
+    /// Proposes a command that `is_long` if it goes through ranges of keys. A tenant has one such command at a time, and
+    /// has paid for it before the next one begins.
     pub(crate) async fn propose_in_turn(&self, command: Command, is_long: bool) -> Result<Applied, StoreError> {
-        let Some(scope) = self.tenant.as_ref().filter(|_| is_long).cloned() else {
+        let Some(scope) = self.tenant.as_ref().filter(|_| is_long) else {
             return self.store.propose(command).await;
         };
-        let (turn, store) = (Box::pin(self.long_turn()).await, self.store.clone());
+        let turn = Box::pin(scope.range_write_turn()).await;
+        let store = self.store.clone();
         // The turn lasts until the command is applied, even if the client does not wait for it.
         let proposing = tokio::spawn(async move {
-            let (applied, _turn) = (store.propose(command).await, turn);
-            scope.share.spend_processor(scope.tenant.take_apply_time());
-            applied
+            let _turn = turn;
+            store.propose(command).await
         });
-        proposing.await.unwrap_or(Err(StoreError::Stopped))
+        let applied = proposing.await.unwrap_or(Err(StoreError::Stopped));
+        self.allow_blocking().await; // the response can be large
+        applied
     }
 }
 
 impl Scope {
+    async fn range_write_turn(&self) -> Option<OwnedSemaphorePermit> {
+        let turn = self.share.range_write_turn().await;
+        self.tenant.until_range_writes_are_paid().await;
+        turn
+    }
+
     /// The number of the branch directory that holds the tenant's scheduled backups.
     pub(crate) fn backup_branch(&self) -> u32 {
         self.host.backup_tokens(self.tenant.record.id).branch
