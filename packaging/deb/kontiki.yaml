@@ -36,8 +36,9 @@ initial-advertise-peer-urls: http://127.0.0.1:2380
 #  client-cert-auth: true
 
 # To host tenants, enable TLS as above, with a separate CA for the peers, and then strict identity mode. It rejects every
-# client certificate that belongs neither to a tenant nor to one of these administrators.
-#admin-cert-cn: root
+# client certificate that belongs neither to a tenant nor to one of these administrators. Include the name in
+# member.crt, with which `kontiki doctor --config-file` connects.
+#admin-cert-cn: root,m0
 # Reject requests for keys that select no tenant, instead of serving them from the default tenant.
 #require-tenant: true
 #tenant-ports: 24000-24999

@@ -126,12 +126,6 @@ impl Tenants {
         }
     }
 
-    /// Whether this member runs in strict identity mode.
-    #[must_use]
-    pub fn is_strict(&self) -> bool {
-        self.member.is_strict.load(Relaxed)
-    }
-
     /// Whether this member has applied the creation of the tenant directory. The tenants may still be opening.
     #[must_use]
     pub fn exist(&self) -> bool {
