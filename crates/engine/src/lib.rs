@@ -151,6 +151,8 @@ mod transfer;
 pub use engine::Engine;
 pub use engine::lifecycle::is_tombstone;
 pub use engine::start::GroupStart;
+#[doc(hidden)]
+pub use entry::configuration_payload;
 pub use entry::{
     COMMAND, LATER_COMMAND, Payload, PayloadError, decode as decode_payload, decode_configuration, encode_configuration,
 };

@@ -124,7 +124,13 @@ fn simple(args: &CheckArgs, report: &CheckReport, tenants: &[TenantLog]) -> Stri
         );
     }
     if !tenants.is_empty() {
-        line(&mut text, format_args!("each tenant has its own log, so compare these lines between the survivors too:"));
+        line(
+            &mut text,
+            format_args!(
+                "each tenant has its own log, and another survivor may be ahead in some of them. To keep the newest \
+                 copy of every tenant, use `kontiki recover` instead of --force-new-cluster"
+            ),
+        );
     }
     for TenantLog { id, name, last, term, .. } in tenants {
         let owner = match (id, name) {

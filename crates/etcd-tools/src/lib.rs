@@ -17,6 +17,7 @@ pub mod export;
 mod health;
 pub mod import;
 mod new_member;
+pub mod recover;
 mod runtime;
 mod scope;
 pub mod tenant;

@@ -8,7 +8,7 @@ use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use kontiki_cli::file_kinds::is_store_dir;
 use kontiki_cli::inspect::{CheckArgs, DumpArgs};
 use kontiki_etcd_member::version;
-use kontiki_etcd_tools::{backup_commands, check, ctl, doctor, dump, export, import, tenant};
+use kontiki_etcd_tools::{backup_commands, check, ctl, doctor, dump, export, import, recover, tenant};
 use kontiki_lab_bench as bench;
 #[cfg(feature = "playground")]
 use kontiki_lab_tools::playground;
@@ -72,6 +72,13 @@ enum Command {
     Snapshot(Box<ctl::SnapshotArgs>),
     /// Take, list, verify and restore backups in a directory or S3-compatible storage
     Backup(Box<backup_commands::BackupArgs>),
+    /// Recover from permanent quorum loss with the newest surviving copy of every tenant
+    ///
+    /// Reads the data directories of the stopped survivors, and creates the data directory of a single-member cluster.
+    /// An interrupted recovery can be repeated.
+    ///
+    /// Exit status: 0 on success, 1 on failure, 3 if the recovery needs --accept-loss
+    Recover(Box<recover::RecoverArgs>),
     /// Migrate from etcd: convert a stopped member's data directory, or copy a running cluster
     Import(Box<import::ImportArgs>),
     /// Export a snapshot in etcd's format, for `etcdutl snapshot restore`
@@ -137,6 +144,7 @@ fn run(command: Command) -> ExitCode {
         Command::Snapshot(args) => ctl::run(args.into(), command_line),
         Command::Tenant(args) => tenant::run(*args),
         Command::Backup(args) => backup_commands::run(*args),
+        Command::Recover(args) => recover::run(&args),
         Command::Import(args) => import::run(&args),
         Command::Export(args) => export::run(*args),
         Command::Doctor(args) => doctor::run(*args, ranges::SPECIALIST),

@@ -26,6 +26,7 @@
 //!
 //! | directory | what it does | read first |
 //! |---|---|---|
+//! | `recovery` | creates a member from the data directories of several survivors | `mod.rs` |
 //! | `start` | opens a data directory, or joins a running cluster | `start.rs` |
 //! | `tenants` | further stores in the same members, each a Raft group of a second engine | `mod.rs` |
 //! | `upkeep` | tasks beside the store: compaction, connections to peers, changes of the membership | `upkeep.rs` |
@@ -66,6 +67,8 @@ mod membership;
 mod options;
 #[cfg(feature = "planted")]
 pub mod planted;
+#[doc(hidden)]
+pub mod recovery;
 mod slow;
 mod snapshot_file;
 mod start;

@@ -38,9 +38,9 @@ mod claim;
 mod etcd_probe;
 mod flags;
 mod force;
-mod former_peers;
+pub(crate) mod former_peers;
 mod join;
-mod logged_urls;
+pub(crate) mod logged_urls;
 
 /// Advice for an operator who has added a member but starts it as if it founded a cluster.
 const ADDED: &str =
@@ -225,6 +225,7 @@ fn open_as(mut options: Options, joined: Option<Joined>, mut environment: Surrou
     if options.force_new_cluster && link.configuration.borrow().members() != [NodeId(identity.member_id)] {
         former_peers::record(&**disk, &paths, &identity, &link).map_err(io("write", &paths.former_peers))?;
         force::begin_lineage(&environment, &paths, &mut identity, &mut lineage)?;
+        force::leave_members_behind(&**disk, &paths, &identity, &link)?;
     }
     link.hear_lineage_name(lineage.name);
     let mut engine = Engine::new(NodeId(identity.member_id), log, options.engine_settings(), clock.now());

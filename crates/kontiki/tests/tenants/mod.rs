@@ -11,6 +11,7 @@ mod lifecycle;
 mod monitoring;
 mod quota;
 mod reassignment;
+mod recovery;
 mod secured;
 mod survivors;
 

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 use kontiki_world::data_dir::is_store_dir;
 
-use super::paths::Paths;
+use super::paths::{Paths, RECOVERING};
 use crate::error::StartError;
 
 /// An empty file in the log's directory. If etcd is started there by mistake, it removes a log without any file `*.wal`
@@ -44,6 +44,13 @@ pub fn check(data_dir: &Path, paths: &Paths) -> Result<(), StartError> {
             );
         }
         return Ok(());
+    }
+    if paths.member.join(RECOVERING).exists() {
+        return Err(StartError::Configuration(format!(
+            "`kontiki recover` did not finish creating data directory {}, so this member would start without its data: \
+             run the command again",
+            data_dir.display()
+        )));
     }
     match left(paths)? {
         Some(left) => Err(refusal(data_dir, paths, left)),

@@ -16,6 +16,6 @@ pub use identity::{FirstMember, Identity, added_id, log_identity, member_id, rea
 pub use kept::KeptFiles;
 pub use lineage::{HistoryId, LineageFile, LineageName};
 pub use ownership::{FOREIGN_STATE, FOREIGN_STATE_ADVICE, is_foreign_state};
-pub use paths::{Paths, UNFINISHED, lock, refuse_unfinished};
+pub use paths::{Paths, RECOVERING, UNFINISHED, lock, refuse_unfinished};
 pub use prepare::{keep_etcd_out, make_familiar, prepare_directory};
 pub use state_file::StateDir;

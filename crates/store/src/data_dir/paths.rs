@@ -16,6 +16,9 @@ const LOCK_PAUSE: Duration = Duration::from_millis(10);
 /// The directory in which a snapshot is restored. It is renamed when it is complete.
 pub const UNFINISHED: &str = "member.restoring";
 
+/// The file in `member` that shows that `kontiki recover` has not finished.
+pub const RECOVERING: &str = "recovering";
+
 /// Paths in a data directory.
 #[derive(Clone, Debug)]
 pub struct Paths {

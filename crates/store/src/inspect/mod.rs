@@ -115,6 +115,16 @@ impl StoppedMember {
         Ok(StoppedMember { disk: Arc::new(ReadOnlyDisk), paths, group: GROUP, _lock: lock })
     }
 
+    /// The files in the directory `member` of any disk, without a lock.
+    pub(crate) fn on_disk(disk: Arc<dyn Disk>, member_dir: &Path) -> StoppedMember {
+        StoppedMember { disk, paths: Paths::at(member_dir.to_owned(), None), group: GROUP, _lock: None }
+    }
+
+    /// The files of the default tenant. The result does not hold the lock of the member.
+    pub(crate) fn default_tenant(&self) -> StoppedMember {
+        StoppedMember { disk: Arc::clone(&self.disk), paths: self.paths.clone(), group: GROUP, _lock: None }
+    }
+
     /// The member's identity. None if the file is missing.
     pub(crate) fn identity(&self) -> Result<Option<Identity>, StartError> {
         Identity::read(&*self.disk, &self.paths.identity)

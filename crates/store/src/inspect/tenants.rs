@@ -58,7 +58,7 @@ pub fn tenant_logs(dir: &Path) -> Result<Vec<TenantLog>, InspectError> {
 
 impl StoppedMember {
     /// The files of a tenant. The result does not hold the lock of the member.
-    pub(super) fn tenant(&self, id: u64) -> StoppedMember {
+    pub(crate) fn tenant(&self, id: u64) -> StoppedMember {
         let (all, started) = (self.paths.member.join("tenants"), self.paths.member.join(STARTED));
         let paths =
             Paths { state: all.join(format!("{id:016x}")), log: all.join("wal"), started, ..self.paths.clone() };
@@ -96,7 +96,7 @@ impl StoppedMember {
     }
 
     /// The names of the tenants, by their IDs.
-    pub(super) fn tenant_names(&self) -> BTreeMap<u64, String> {
+    pub(crate) fn tenant_names(&self) -> BTreeMap<u64, String> {
         self.catalog().records.into_iter().map(|(id, (record, _))| (id, record.name.clone())).collect()
     }
 

@@ -11,8 +11,11 @@ use kontiki_world::{DirectoryLock, Disk, OpenMode};
 use crate::data_dir::{Identity, LineageFile, Paths};
 use crate::environment::Surroundings;
 use crate::error::StartError;
+use crate::link::Link;
+use crate::membership::MemberList;
 use crate::options::Options;
 use crate::store::Store;
+use crate::tenants::record_former_members;
 
 /// True if the flag is given, and is not left over from an earlier start.
 pub(super) fn is_wanted(disk: &dyn Disk, options: &Options, paths: &Paths) -> Result<bool, StartError> {
@@ -68,6 +71,22 @@ pub(super) fn begin_lineage(
     lineage.write(disk, paths).map_err(failed)?;
     identity.incarnation = Incarnation(environment.entropy.draw().max(1));
     identity.write(disk, &paths.identity)
+}
+
+/// Tells the tenants' groups which members are gone.
+pub(super) fn leave_members_behind(
+    disk: &dyn Disk,
+    paths: &Paths,
+    identity: &Identity,
+    link: &Link,
+) -> Result<(), StartError> {
+    let listed = MemberList::read(&link.reader(), &link.configuration.borrow(), identity).unwrap_or_default();
+    let mut former = listed.removed.clone();
+    former.extend(listed.others(identity.member_id).into_keys());
+    former.extend(identity.logged_urls.iter().map(|(id, _)| *id));
+    former.remove(&identity.member_id);
+    let failed = |source| StartError::Io { action: "write to", path: paths.member.clone(), source };
+    record_former_members(disk, &paths.member, &former).map_err(failed)
 }
 
 /// The error if `--force-new-cluster` finds no data.

@@ -29,6 +29,11 @@ pub(super) fn record(disk: &dyn Disk, paths: &Paths, identity: &Identity, link: 
     let logged = identity.logged_urls.iter().filter(|(id, _)| *id != identity.member_id).cloned();
     let urls: BTreeSet<String> =
         listed.others(identity.member_id).into_iter().chain(logged).flat_map(|(_, urls)| urls).collect();
+    write(disk, paths, &urls)
+}
+
+/// Writes `member/former-peers` with these URLs.
+pub(crate) fn write(disk: &dyn Disk, paths: &Paths, urls: &BTreeSet<String>) -> io::Result<()> {
     let text = urls.iter().fold(FORMAT.to_owned(), |text, url| format!("{text}\npeer {url}"));
     replace_text(disk, &paths.former_peers, &text)
 }

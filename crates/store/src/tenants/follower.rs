@@ -116,10 +116,11 @@ impl Host {
         let slot = Slot::new(&self.site, id);
         self.slots.write().unwrap_or_else(PoisonError::into_inner).insert(id, Arc::clone(&slot));
         let own = NodeId(self.site.identity.member_id);
-        let founders = match is_from_before_force(founders, &self.site.identity) {
-            true => Arc::new(Configuration::of([own])),
-            false => Arc::clone(founders),
-        };
+        let founders =
+            match founders.is_voter(own) && is_from_before_force(founders, &self.site.identity, &self.former_members) {
+                true => Arc::new(Configuration::of([own])),
+                false => Arc::clone(founders),
+            };
         self.create_replica(Arc::clone(&slot), founders.is_voter(own).then_some(founders), is_restored, false);
         slot
     }

@@ -1,7 +1,7 @@
 //! The tenants of one member: their engine, and the way from a name to a store.
 
 use std::any::Any;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
@@ -93,6 +93,8 @@ pub struct Host {
     pub(super) inbox: Arc<Inbox<TenantMachine>>,
     pub(super) orders: Orders<TenantMachine>,
     pub(super) roster: watch::Receiver<Roster>,
+    /// The members that `--force-new-cluster` has left behind.
+    pub(super) former_members: BTreeSet<u64>,
     /// All replicas here, including that of the directory.
     pub(super) slots: RwLock<BTreeMap<u64, Arc<Slot>>>,
     pub(super) active: Arc<Active>,
@@ -265,6 +267,7 @@ impl Host {
             Identity { cluster_id, member_id, incarnation, name, token, joined: false, members, logged_urls };
 
         let has_started = disk.exists(&started).map_err(io("access", &started))?;
+        let former_members = super::former_members::read(&*disk, &member_dir).map_err(io("read", &member_dir))?;
         let missing = || StartError::LogMissing { dir: member_dir.clone(), log: log_dir.clone() };
         if has_started && !disk.exists(&log_dir).map_err(io("access", &log_dir))? {
             return Err(missing());
@@ -321,7 +324,10 @@ impl Host {
             let start =
                 GroupStart { group, configuration, incarnation: Some(incarnation), seed, force_new_cluster: false };
             engine.add_group(start, Some(log), TenantMachine::recover(&slot, Arc::downgrade(&active)))?;
-            if engine.node(group).is_some_and(|node| is_from_before_force(node.configuration(), &site.identity)) {
+            if engine
+                .node(group)
+                .is_some_and(|node| is_from_before_force(node.configuration(), &site.identity, &former_members))
+            {
                 orders.go_on_alone(group);
             }
             slots.insert(group.0, slot);
@@ -331,6 +337,7 @@ impl Host {
             inbox: Arc::clone(&inbox),
             orders,
             roster,
+            former_members,
             slots: RwLock::new(slots),
             active,
             catalog: RwLock::default(),

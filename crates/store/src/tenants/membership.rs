@@ -78,8 +78,12 @@ impl Roster {
 
 /// True if `--force-new-cluster` has been given since this configuration was made: nothing else changes the incarnation of a member
 /// that keeps its data. It must be the last one in the group's log. One that is only applied may be long outdated.
-pub(super) fn is_from_before_force(configuration: &Configuration, own: &Identity) -> bool {
-    configuration.attributes(NodeId(own.member_id)).incarnation.is_some_and(|known| known != own.incarnation)
+/// `former` has the members that were [left behind](super::former_members).
+pub(super) fn is_from_before_force(configuration: &Configuration, own: &Identity, former: &BTreeSet<u64>) -> bool {
+    match configuration.attributes(NodeId(own.member_id)).incarnation {
+        Some(known) => known != own.incarnation,
+        None => !former.is_empty() && configuration.members().iter().any(|id| former.contains(&id.0)),
+    }
 }
 
 impl Host {
@@ -206,7 +210,24 @@ impl Host {
 
 #[cfg(test)]
 mod tests {
+    use kontiki_raft::{Attributes, Incarnation};
+
     use super::*;
+
+    #[test]
+    fn a_group_that_has_not_recorded_the_member_recognizes_a_force_by_the_former_members() {
+        let (name, token, members, logged_urls) = Default::default();
+        let incarnation = Incarnation(11);
+        let own =
+            Identity { cluster_id: 1, member_id: 1, incarnation, name, token, joined: false, members, logged_urls };
+        let of = |ids: &[u64]| Configuration::of(ids.iter().copied().map(NodeId));
+        let former = BTreeSet::from([2, 3]);
+        assert!(is_from_before_force(&of(&[1, 2, 3]), &own, &former));
+        assert!(!is_from_before_force(&of(&[1, 4, 5]), &own, &former), "these members were added afterwards");
+        let mut recorded = of(&[1, 2]);
+        recorded.set_attributes(NodeId(1), Attributes { incarnation: Some(incarnation), ..Attributes::default() });
+        assert!(!is_from_before_force(&recorded, &own, &former), "the group has already been forced");
+    }
 
     #[test]
     fn a_restore_holds_up_a_removal_only_until_it_has_its_voters() {

@@ -16,6 +16,8 @@
 //! | `backups` | records the tokens that identify a tenant's own backups |
 //! | `follower` | follows the directory, and creates and removes replicas as it says |
 //! | `membership` | gives every group the members of the cluster |
+//! | `former_members` | remembers the members that `--force-new-cluster` has left behind |
+//! | `recovered` | writes the files of a tenant for `kontiki recover` |
 //! | `housekeeping` | the one timer of all tenants, and their budget of memory |
 //! | `machine` | the state machine: a store that is open, or only the position of its last checkpoint |
 //! | `slot` | what that state machine shares with its clients |
@@ -40,6 +42,7 @@ mod error;
 mod fences;
 mod files;
 mod follower;
+mod former_members;
 mod host;
 mod housekeeping;
 mod identity;
@@ -49,6 +52,7 @@ mod membership;
 mod plan;
 mod pool;
 mod ports;
+pub(crate) mod recovered;
 mod site;
 mod slot;
 mod tenancy;
@@ -61,6 +65,7 @@ pub use admin::{Change, Port, Replace, Which};
 pub use backup_age::{BackupAge, BackupSurvey};
 pub use cpu::run_yielding;
 pub use error::{TenantError, check_name};
+pub use former_members::record_former_members;
 pub use host::{Figures, Host, HostOptions, HostParts, Tenant};
 pub use identity::{Bound, Identities};
 pub use machine::TenantMachine;
