@@ -188,6 +188,8 @@ pub const ALL: &[(&str, &str)] = &[
     ("restores: cluster replaced", "a new cluster started from restored volumes"),
     ("tenant restores: backup of a copy", "a copy of the cluster added a backup of a tenant"),
     ("tenant restores: cluster forced", "one member continued alone with its tenants"),
+    ("tenant restores: copy of another survivor", "a recovery took a tenant's data from another survivor's disk"),
+    ("tenant restores: recovery interrupted", "a power failure or a full disk interrupted such a recovery"),
     ("tenant restores: replaced", "a tenant was replaced by its backup"),
     ("recovery: backup on top of another", "a range was restored from the layers of several backups"),
     ("recovery: restore to a moment", "a backup and the changes after it gave the keys of a later moment"),

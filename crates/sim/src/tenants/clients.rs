@@ -120,6 +120,10 @@ impl Visit {
             self.world.lock().remove(member);
             return Some(());
         }
+        if let Some(name) = self.lost_tenant() {
+            self.world.lock().doomed.insert(name.clone());
+            return self.host.delete(&name, Duration::ZERO, Which::Served).await.ok().map(drop);
+        }
         if is_closing {
             return self.read_last().await;
         }
@@ -160,6 +164,13 @@ impl Visit {
             }
         }
         Some(())
+    }
+
+    /// A tenant that a recovery has reported as lost, and that is still served.
+    fn lost_tenant(&self) -> Option<String> {
+        let lost = self.world.lock().lost.clone();
+        let mut records = lost.into_iter().filter_map(|id| self.host.record(id));
+        records.find(|record| record.state == State::Serving).map(|record| record.name.clone())
     }
 
     async fn enter(&mut self, name: &str) -> Option<Tenant> {
@@ -323,6 +334,11 @@ impl Visit {
             return None;
         };
         self.note_shown(tenant, revision);
+        let survived = self.world.lock().surviving_revisions.get(&tenant.record.id).copied().unwrap_or(0);
+        if revision < survived {
+            let what = format!("{:x} has revision {revision}, and a survivor had {survived}", tenant.record.id);
+            self.world.lock().went_back = Some(what);
+        }
         let value = found.kvs.first().map(|row| self.seen(&tenant.record, &row.value));
         // What a tenant has inherited through a restore or a forced recovery counts as its initial value.
         let is_own = |value: &String| {

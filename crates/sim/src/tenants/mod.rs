@@ -4,7 +4,8 @@
 //! The members run the real host of tenants. The default tenant, which only tells it the members, is left out.
 //!
 //! In the profile `tenant-recovery`, the members also run the production code for backups, and the administrator replaces
-//! tenants by restores, and changes their quotas and admissions. In some runs, the cluster is forced after a lost quorum.
+//! tenants by restores, and changes their quotas and admissions. In some runs, the cluster is forced after a lost quorum, from one
+//! survivor or from several.
 //! A copy of the cluster occasionally writes to the same backup destination.
 
 mod backups;
@@ -12,6 +13,7 @@ mod clients;
 mod forced;
 mod stale;
 mod subject;
+mod survivors;
 mod world;
 
 use std::collections::BTreeSet;

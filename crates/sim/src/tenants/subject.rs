@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use kontiki_raft::{Attributes, Configuration, GroupId, NodeId};
-use kontiki_store::WatchBounds;
-use kontiki_store::tenants::{Background, Host, HostOptions, Roster, Template, TenantMachine};
+use kontiki_store::tenants::{Background, Host, HostOptions, Roster, Template, TenantMachine, record_former_members};
+use kontiki_store::{StartError, WatchBounds};
 use kontiki_world::{DirectoryLock, Random};
 
 use super::world::{Resident, SharedWorld, World};
@@ -23,7 +23,7 @@ use crate::swarm::Plan;
 
 /// The group of the directory of tenants.
 pub const DIRECTORY: GroupId = GroupId(2);
-const MEMBER_DIR: &str = "/kontiki";
+pub const MEMBER_DIR: &str = "/kontiki";
 /// Short, because a tenant becomes dormant only when its tokens have expired.
 const TOKEN_TTL: Duration = Duration::from_secs(8);
 
@@ -57,6 +57,19 @@ impl Tenants {
     pub fn world(&self) -> MutexGuard<'_, World> {
         self.world.lock()
     }
+
+    /// Does all that the tenants see of a forced recovery, besides the removal of the other members.
+    fn continue_alone(&self, birth: &mut Birth) -> Result<(), StartFailure> {
+        let world = self.world();
+        if let Some(incarnation) = world.recovered {
+            birth.incarnation = incarnation;
+            return Ok(());
+        }
+        birth.incarnation.0 ^= 1;
+        record_former_members(&*birth.disk, Path::new(MEMBER_DIR), &world.former_members).map_err(|source| {
+            refusal(birth.member, &StartError::Io { action: "write to", path: MEMBER_DIR.into(), source })
+        })
+    }
 }
 
 /// Runs each worker after a random delay, so that reads, checkpoints, snapshots and faults meet unfinished jobs.
@@ -85,8 +98,7 @@ impl Subject for Tenants {
 
     fn start(&mut self, mut birth: Birth) -> Result<Process<TenantMachine>, StartFailure> {
         if self.world().forced == Some(birth.member) {
-            // That is all that the tenants see of `--force-new-cluster`, besides the removal of the other members.
-            birth.incarnation.0 ^= 1;
+            self.continue_alone(&mut birth)?;
         }
         let (member, spawner, scope) = (birth.member, birth.spawner.clone(), birth.scope);
         let roster = self.world().roster.clone();

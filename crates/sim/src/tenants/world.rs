@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use kontiki_etcd_recovery::names::{BackupName, RepositoryName};
 use kontiki_lincheck::{Operation, RegisterInput, RegisterOutput};
-use kontiki_raft::NodeId;
+use kontiki_raft::{Incarnation, NodeId};
 use kontiki_store::TokenText;
 use kontiki_store::tenants::{Host, Roster};
 use kontiki_world::DirectoryLock;
@@ -48,7 +48,15 @@ pub struct World {
     pub wiped: Option<NodeId>,
     /// The member that has continued alone.
     pub forced: Option<NodeId>,
-    /// The requests since then.
+    /// The members that it has left behind.
+    pub former_members: BTreeSet<u64>,
+    /// Its incarnation, if its volume was recovered from several survivors.
+    pub recovered: Option<Incarnation>,
+    /// The revision of each tenant that one of those survivors had.
+    pub surviving_revisions: BTreeMap<u64, i64>,
+    /// The tenants of which none of them had a copy. The operator deletes these.
+    pub lost: BTreeSet<u64>,
+    /// The requests since the member has continued alone.
     pub history: Vec<Request>,
     /// The values that clients have tried to write before.
     pub values_before_force: BTreeSet<String>,
