@@ -96,6 +96,10 @@ impl<'a> Case<'a> {
     /// A password is never part of a command, which then asks for it or takes it from a variable.
     fn command_at(&self, command: &str, endpoints: &str, words: &str) -> String {
         let mut line = format!("kontiki {command} --endpoints={}", shell(endpoints));
+        // Without the flag, a command such as `compaction` would change the default tenant.
+        if let Some(tenant) = self.settings.tenant.as_deref().filter(|_| command == "ctl") {
+            line += &format!(" --tenant={}", if self.audience == Audience::Public { "TENANT" } else { tenant });
+        }
         let tls = &self.settings.tls;
         for (flag, path) in [("cacert", &tls.cacert), ("cert", &tls.cert), ("key", &tls.key)] {
             line.extend(path.as_ref().map(|path| format!(" --{flag}={}", shell_path(path.as_ref()))));

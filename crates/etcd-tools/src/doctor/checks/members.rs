@@ -10,7 +10,8 @@ use super::case::Case;
 use super::machine::MEMBER;
 use crate::health::report::Role;
 
-const SYNCS: &str = "etcd_disk_wal_fsync_duration_seconds";
+/// The syncs of the default tenant's log, and of the log that the other tenants share. Either one may be idle.
+const SYNCS: [&str; 2] = ["etcd_disk_wal_fsync_duration_seconds", "kontiki_tenants_wal_fsync_duration_seconds"];
 /// Seconds for a response, and for a round trip between members, from which on they are slow.
 const SLOW_RESPONSE: f64 = 0.5;
 const SLOW_ROUND_TRIP: f64 = 0.1;
@@ -67,11 +68,15 @@ fn disk(case: &Case<'_>, visit: &Visit, name: &str, found: &mut Found) {
     }
 }
 
-/// How slow the syncs of a member's log are, now or since its start. A few slow ones prove nothing.
 fn slow_syncs(case: &Case<'_>, visit: &Visit) -> Option<String> {
+    SYNCS.iter().find_map(|metric| slow_syncs_of(case, visit, metric))
+}
+
+/// How slow the syncs of one of a member's logs are, now or since its start. A few slow ones prove nothing.
+fn slow_syncs_of(case: &Case<'_>, visit: &Visit, metric: &str) -> Option<String> {
     let (metrics, limit) = (visit.metrics.as_ref().ok()?, case.options.slow_sync.as_secs_f64());
-    let all = metrics.after.histogram(SYNCS, "");
-    let recent = all.since(&metrics.before.histogram(SYNCS, ""));
+    let all = metrics.after.histogram(metric, "");
+    let recent = all.since(&metrics.before.histogram(metric, ""));
     let slow = |syncs: &Histogram, least: f64, share: f64, limit: f64| {
         Some(syncs.exceeded_by(share))
             .filter(|bound| syncs.count() >= least && *bound >= limit && *bound > 0.0)
@@ -132,6 +137,9 @@ fn links(case: &Case<'_>, visit: &Visit, name: &str, found: &mut Found) {
 
 fn open_files(visit: &Visit, name: &str, found: &mut Found) {
     let (Some(open), Some(limit)) = (visit.value("process_open_fds"), visit.value("process_max_fds")) else { return };
+    if limit == 0.0 {
+        return; // the metrics of a tenant say nothing about the process
+    }
     if open >= 0.8 * (limit - FILES_RESERVED).max(limit / 2.0) {
         let what = format!(
             "{name} has {open} open file descriptors, and will refuse new clients as it approaches its limit of {limit}"
