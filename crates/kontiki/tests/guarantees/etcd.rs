@@ -114,7 +114,14 @@ impl Driver for Etcd {
 
     fn recover(&self, cluster: &mut Cluster) -> String {
         let warning = told(cluster.place.path(), &["check", "--before-force", &cluster.members[0].path("data")]);
-        cluster.members[0].extra = vec!["--force-new-cluster".to_owned()];
+        if self.0.is_some() {
+            let data = cluster.members[0].path("data");
+            let survivor = cluster.members[0].path("survivor");
+            std::fs::rename(&data, &survivor).unwrap();
+            told(cluster.place.path(), &["recover", "--data-dir", &data, &survivor]);
+        } else {
+            cluster.members[0].extra = vec!["--force-new-cluster".to_owned()];
+        }
         cluster.start(0);
         cluster.members[0].extra.clear();
         warning

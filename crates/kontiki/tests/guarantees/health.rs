@@ -7,7 +7,8 @@ use serde_json::Value;
 
 use super::authority::{Authority, replace};
 use super::cluster::{Cluster, Driver, Tls};
-use super::{etcd::ETCD, sharded::Sharded};
+use super::etcd::{ETCD, TENANT};
+use super::sharded::Sharded;
 use crate::effort;
 use crate::support::eventually;
 
@@ -115,6 +116,11 @@ fn agrees(
 #[test]
 fn etcd() {
     agrees(&ETCD, ("ctl", &["status"], ""), |at, _| format!("m{at}"));
+}
+
+#[test]
+fn tenant() {
+    agrees(&TENANT, ("ctl", &["status"], ""), |at, _| format!("m{at}"));
 }
 
 #[test]

@@ -53,7 +53,8 @@ for_all_products!(
 
 /// The releases are built from the history of the repository, which a copy of the sources lacks. `.ci/release upgrades` runs these tests.
 mod upgrade {
-    use super::{embed::Embed, etcd::ETCD, rows::upgrade, sharded::Sharded};
+    use super::etcd::{ETCD, TENANT};
+    use super::{embed::Embed, rows::upgrade, sharded::Sharded};
     use crate::released::releases_since;
 
     #[test]
@@ -61,6 +62,14 @@ mod upgrade {
     fn etcd() {
         for release in releases_since("0.1.0") {
             upgrade(&ETCD, release.commit);
+        }
+    }
+
+    #[test]
+    #[ignore = "needs the builds of clients/upgrade"]
+    fn tenant() {
+        for release in releases_since("0.1.2") {
+            upgrade(&TENANT, release.commit);
         }
     }
 

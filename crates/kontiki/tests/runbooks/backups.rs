@@ -117,8 +117,10 @@ fn backup_failing() {
     drill.doctor_finds(&page, "backup-failing", "");
 
     assert!(drill.on(0, &page.commands(), &[("DIRECTORY", "manual")]).contains("Saved and verified a backup"));
+    drop(page.commands()); // these are for tenants
     std::fs::remove_file(obstacle).unwrap();
     drill.backed_up(destination, 2);
     assert!(drill.on(0, &page.commands(), &[]).contains("Restorable"));
     assert!(drill.on(0, &page.commands(), &[]).contains("ok: "));
+    drop(page.commands()); // these too
 }

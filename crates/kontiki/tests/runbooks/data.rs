@@ -48,6 +48,7 @@ fn wrong_restore() {
     drill.on(0, &page.commands(), &[("FILE", "friday.db")]);
     let printed = drill.on(0, &page.commands(), &[]);
     assert!(printed.contains("Snapshot saved at wrong.db"), "{printed}");
+    drop(page.commands()); // these are for tenants
     restore(&mut drill, ["friday.db"; 3], "restored-2", "2000000000");
     drill.healthy();
     assert_eq!(different_hashes(&drill.shell.run("kontiki ctl endpoint hashkv --cluster")), 1);
@@ -57,7 +58,7 @@ fn wrong_restore() {
 }
 
 /// Keys and values that a careless script would change.
-const KEYS: &str = r#"
+pub const KEYS: &str = r#"
     kontiki ctl put app/plain one
     kontiki ctl put -- 'app/two words $HOME \n *' '-n'
     kontiki ctl put app/empty ''
@@ -66,7 +67,7 @@ const KEYS: &str = r#"
     kontiki ctl put other untouched"#;
 
 /// All keys with their values, as hexadecimal bytes.
-const ALL: &str = "kontiki ctl get '' --prefix --hex";
+pub const ALL: &str = "kontiki ctl get '' --prefix --hex";
 
 #[test]
 fn accidental_deletion() {
@@ -101,20 +102,40 @@ fn accidental_deletion() {
     rescue.line_with("ready to serve client requests");
     let source = drill.filled(0, page.quotes("http://127.0.0.1:12379"), &words);
     drill.on(0, &write_back, &[("PREFIX", "app/"), ("SOURCE", &source), ("REVISION", "0")]);
+    drop(page.commands()); // these are for tenants
     assert_eq!(drill.shell.run(ALL), expected);
 }
 
 #[test]
 fn data_corruption() {
+    state_is_corrupt(Drill::start(3, ""));
+}
+
+#[test]
+fn data_corruption_in_a_tenant() {
+    state_is_corrupt(Drill::start(3, "").with_tenant());
+}
+
+fn state_is_corrupt(mut drill: Drill) {
     let mut page = Section::page("etcd/runbooks/data-corruption.md");
-    let mut drill = Drill::start(3, "");
     let value = "a-value-that-is-easy-to-find";
     drill.put("before", value);
     assert_eq!(drill.get(2, "before"), value);
+    let (dir, kept) = match drill.has_tenant() {
+        true => {
+            let id = drill.field(0, "endpoint status", "ClusterID");
+            (format!("member/tenants/{id:x}"), "member/tenants/ID/state.redb.damaged")
+        }
+        false => ("member/state".to_owned(), "member/state/state.redb.damaged"),
+    };
+    page.quotes(kept);
+    let dir = drill.path(2, "/var/lib/kontiki/data").join(dir);
+    // This writes a checkpoint, which a tenant otherwise does only after a minute.
+    drill.shell.run(&format!("{} defrag --cluster", drill.ctl));
     drill.on(2, "systemctl stop kontiki", &[]);
 
     // The state file can also hold outdated copies of the value, so all of them are changed.
-    let state = drill.path(2, "/var/lib/kontiki/data/member/state/state.redb");
+    let state = dir.join("state.redb");
     let mut bytes = std::fs::read(&state).unwrap();
     let positions: Vec<usize> = (0..bytes.len()).filter(|at| bytes[*at..].starts_with(value.as_bytes())).collect();
     assert!(!positions.is_empty(), "the checkpoint lacks the value");
@@ -129,5 +150,7 @@ fn data_corruption() {
     drill.on(2, &page.commands(), &[]);
     drill.healthy();
     assert_eq!(drill.get(2, "before"), value);
-    assert!(drill.path(2, "/var/lib/kontiki/data").join(page.quotes("member/state/state.redb.damaged")).exists());
+    assert!(dir.join("state.redb.damaged").exists());
+    let verify = drill.data_commands(&mut page);
+    assert_eq!(different_hashes(&drill.shell.until(&verify, |succeeded, _| succeeded)), 1);
 }

@@ -16,6 +16,9 @@ const READY: &str = "ready to serve client requests";
 /// The package's directories, which are below each machine's own here.
 const PLACES: [&str; 3] = ["/etc/kontiki", "/var/lib/kontiki", "/var/backups/kontiki"];
 
+/// The tenant that has all data in a drill [with a tenant](Drill::with_tenant).
+pub const TENANT: &str = "shop";
+
 /// Values for the words in capitals.
 pub type Words<'a> = &'a [(&'a str, &'a str)];
 
@@ -24,6 +27,10 @@ pub struct Drill {
     pub shell: Shell,
     pub client_urls: Vec<String>,
     pub peer_urls: Vec<String>,
+    /// The command for the drill's data: `kontiki ctl`, with the flag for the tenant if there is one.
+    pub ctl: String,
+    /// The command that examines the cluster.
+    pub doctor: String,
 }
 
 impl Drill {
@@ -44,7 +51,14 @@ impl Drill {
         let (client_urls, peer_urls) = (urls("--listen-client-urls="), urls("--listen-peer-urls="));
         let mut shell = Shell::new(cluster.directory());
         shell.variables.push(("ETCDCTL_ENDPOINTS", client_urls.join(",")));
-        let mut drill = Drill { cluster, shell, client_urls, peer_urls };
+        let mut drill = Drill {
+            cluster,
+            shell,
+            client_urls,
+            peer_urls,
+            ctl: "kontiki ctl".to_owned(),
+            doctor: "kontiki doctor".to_owned(),
+        };
         (0..members).for_each(|machine| drill.install(machine, settings));
         drill
     }
@@ -68,6 +82,27 @@ impl Drill {
         self.healthy();
     }
 
+    /// Creates a tenant, to which all reads and writes of the drill then go. The default tenant stays empty.
+    pub fn with_tenant(mut self) -> Drill {
+        // A build for tests is too slow for the usual share of a core.
+        let create = format!("kontiki tenant create {TENANT} --cpu-percent 0 || kontiki tenant show {TENANT}");
+        self.shell.until(&create, |succeeded, _| succeeded);
+        self.ctl = format!("kontiki ctl --tenant {TENANT}");
+        self.healthy();
+        self
+    }
+
+    /// True if the drill's data is in a tenant.
+    pub fn has_tenant(&self) -> bool {
+        self.ctl.contains("--tenant")
+    }
+
+    /// The next commands of a page that tells the operator to add the tenant's flag to each `kontiki ctl`.
+    pub fn data_commands(&self, section: &mut Section) -> String {
+        section.quotes("--tenant TENANT");
+        section.commands().replace("kontiki ctl", &self.ctl)
+    }
+
     /// Where a path of a machine is.
     pub fn path(&self, machine: usize, path: &str) -> PathBuf {
         self.cluster.directory().join(format!("machine{machine}{path}"))
@@ -80,7 +115,8 @@ impl Drill {
         let members: Vec<String> = self.peer_urls.iter().enumerate().map(|(at, url)| format!("m{at}={url}")).collect();
         let members = members.join(",");
         let (peer, client) = (&*self.peer_urls[machine], &*self.client_urls[machine]);
-        let own = [("NAME", &*name), ("PEER_URL", peer), ("CLIENT_URL", client), ("MEMBERS", &*members)];
+        let own =
+            [("NAME", &*name), ("TENANT", TENANT), ("PEER_URL", peer), ("CLIENT_URL", client), ("MEMBERS", &*members)];
         let mut text = text.replace("sudo -u kontiki ", "");
         for place in PLACES {
             text = text.replace(place, &self.path(machine, place).display().to_string());
@@ -180,18 +216,18 @@ impl Drill {
 
     /// Writes a key, with as many attempts as necessary.
     pub fn put(&self, key: &str, value: &str) {
-        self.shell.until(&format!("kontiki ctl put {key} {value}"), |succeeded, _| succeeded);
+        self.shell.until(&format!("{} put {key} {value}", self.ctl), |succeeded, _| succeeded);
     }
 
     /// Reads a key at a machine's member. Empty if it does not exist.
     pub fn get(&self, machine: usize, key: &str) -> String {
-        let get = format!("kontiki ctl --endpoints {} get {key} --print-value-only", self.client_urls[machine]);
+        let get = format!("{} --endpoints {} get {key} --print-value-only", self.ctl, self.client_urls[machine]);
         self.shell.until(&get, |succeeded, _| succeeded).trim_end().to_owned()
     }
 
     /// A number among the fields that a command of `ctl` prints at a machine's member.
     pub fn field(&self, machine: usize, command: &str, name: &str) -> u64 {
-        let script = format!("kontiki ctl --endpoints {} {command} -w fields", self.client_urls[machine]);
+        let script = format!("{} --endpoints {} {command} -w fields", self.ctl, self.client_urls[machine]);
         field(&self.shell.until(&script, |succeeded, _| succeeded), name)
     }
 
@@ -225,7 +261,7 @@ impl Drill {
     }
 
     fn doctor_until(&self, is_wanted: impl Fn(&[(&str, &str)]) -> bool) {
-        self.shell.until("ETCDCTL_COMMAND_TIMEOUT= kontiki doctor -w json", |_, output| {
+        self.shell.until(&format!("ETCDCTL_COMMAND_TIMEOUT= {} -w json", self.doctor), |_, output| {
             let report: Value = serde_json::from_str(output).unwrap_or_else(|_| panic!("no report: {output}"));
             let findings = report["findings"].as_array().unwrap().iter();
             let pairs = findings.map(|finding| (finding["id"].as_str().unwrap(), finding["what"].as_str().unwrap()));

@@ -25,13 +25,16 @@ fn fill(drill: &Drill, page: &Section) {
     let words = page.quotes("database space exceeded");
     // The write that finds the disk full has no response.
     let is_refused = |printed: &str| printed.contains(words) && printed.contains("docs/etcd/runbooks/disk-full.md");
-    drill.shell.until("kontiki ctl put large --command-timeout 1s < large", |_, printed| is_refused(printed));
+    drill
+        .shell
+        .until(&format!("{} put large --command-timeout 1s < large", drill.ctl), |_, printed| is_refused(printed));
 }
 
 #[test]
 fn disk_full() {
     let mut page = Section::page("etcd/runbooks/disk-full.md");
-    file_system_full(&page.commands(), &page);
+    let commands = page.commands();
+    file_system_full(Drill::start(1, ""), &commands, &page);
 
     let mut drill = Drill::start(3, "quota-backend-bytes: 3000000");
     drill.put("before", "kept");
@@ -43,11 +46,32 @@ fn disk_full() {
     drill.shell.run("kontiki ctl put large < large");
     drill.healthy();
     assert_eq!(drill.get(2, "before"), "kept");
+    drop([page.commands(), page.commands()]); // these are for tenants
+}
+
+#[test]
+fn disk_full_with_tenants() {
+    const PAGE: &str = "etcd/runbooks/disk-full.md";
+    let mut page = Section::page(PAGE);
+    let commands = page.commands();
+    file_system_full(Drill::start(1, "").with_tenant(), &commands, &page);
+    drop([page.commands(), page.commands(), page.commands()]); // these are for the default tenant
+
+    let mut drill = Drill::start(1, "quota-backend-bytes: 3000000").with_tenant();
+    drill.put("before", "kept");
+    fill(&drill, &page);
+    drill.doctor_finds(&page, "tenant-full", "shop");
+    assert!(drill.on(0, &page.commands(), &[]).contains("compacted revision"));
+    drill.put("large", "< large");
+    fill(&drill, &page);
+    drill.on(0, &page.commands(), &[("SIZE", "1GiB")]);
+    drill.put("large", "< large");
+    drill.doctor_misses("tenant-full");
+    assert_eq!(drill.get(0, "before"), "kept");
 }
 
 /// A limit for the size of the member's files stands in for a full file system, which only root could mount.
-fn file_system_full(commands: &str, page: &Section) {
-    let mut drill = Drill::start(1, "");
+fn file_system_full(mut drill: Drill, commands: &str, page: &Section) {
     drill.put("before", "kept");
     let lock = std::fs::read_to_string(drill.path(0, "/var/lib/kontiki/data/member/LOCK")).unwrap();
     let process = Pid::from_raw(lock.trim().parse().unwrap());
@@ -91,6 +115,34 @@ fn slow_disk() {
     drill.on(0, "grep -r -q on-the-fast-disk /var/lib/kontiki/ssd/wal", &[]);
 }
 
+/// The tenants' log stays in the data directory, so all of it is moved.
+#[test]
+fn slow_disk_with_tenants() {
+    let mut page = Section::page("etcd/runbooks/slow-disk.md");
+    let mut drill = with_troubled_leader("").with_tenant();
+    let data = drill.path(0, "/var/lib/kontiki/data").canonicalize().unwrap();
+    // Only the tenants' files are slow, so the finding cannot come from a write of the default tenant.
+    std::os::unix::fs::symlink(data.join("member/tenants"), drill.path(0, "/slow-disk")).unwrap();
+    let load = drill.shell.start(&format!("while true; do {} put load on || true; done", drill.ctl));
+    drill.doctor_finds(&page, "slow-disk", "m0");
+    drop(load);
+
+    drill.put("before", "kept");
+    let move_leader = drill.data_commands(&mut page);
+    drill.shell.until(&drill.filled(0, &move_leader, &[("ID", &drill.id(1))]), |succeeded, _| succeeded);
+    std::fs::create_dir(drill.path(0, "/var/lib/kontiki/ssd")).unwrap();
+    let mut move_all = Section::under(MOVE_DATA_DIRECTORY, "Move the data directory");
+    for _ in 0..3 {
+        drill.on(0, &move_all.commands(), &[]);
+    }
+    drill.healthy();
+
+    drill.cluster.kill(2);
+    drill.put("after", "on-the-fast-disk");
+    assert_eq!(drill.get(0, "before"), "kept");
+    drill.on(0, "grep -r -q on-the-fast-disk /var/lib/kontiki/ssd/data/member/tenants/wal", &[]);
+}
+
 #[test]
 fn move_data_directory() {
     let mut page = Section::under(MOVE_DATA_DIRECTORY, "Move the data directory");
@@ -122,8 +174,18 @@ fn move_data_directory() {
 
 #[test]
 fn clock_jump() {
+    clock_jumps(with_troubled_leader("auto-compaction-retention: 1h"));
+}
+
+#[test]
+fn clock_jump_with_tenants() {
+    let drill = with_troubled_leader("auto-compaction-retention: 1h").with_tenant();
+    drill.shell.until(&format!("{} move-leader {}", drill.ctl, drill.id(0)), |succeeded, _| succeeded);
+    clock_jumps(drill);
+}
+
+fn clock_jumps(mut drill: Drill) {
     let mut page = Section::page("etcd/runbooks/clock-skew.md");
-    let mut drill = with_troubled_leader("auto-compaction-retention: 1h");
     let lease = drill.field(0, "lease grant 3600", "ID");
     drill.put("leased", &format!("alive --lease {lease:x}"));
     let revision = drill.field(0, "get leased", "Revision");
@@ -176,6 +238,7 @@ fn expired_certificates() {
         drill.on(machine, &sign("NAME.csr", 365, "/etc/kontiki/member.crt"), &[]);
     }
     drill.start_all();
+    let mut drill = drill.with_tenant();
     drill.put("before", "kept");
 
     for machine in 0..3 {

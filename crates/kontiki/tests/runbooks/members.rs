@@ -24,9 +24,39 @@ pub fn replace(drill: &mut Drill, machine: usize, id: &str) {
     add(drill, machine);
 }
 
-/// Follows the runbook for quorum loss until a machine's member is a cluster of its own.
+/// Follows "Force a new cluster" until a machine's member is a cluster of its own. Returns the report.
+pub fn recover(drill: &mut Drill, machine: usize, others: &[usize]) -> String {
+    let mut page = Section::under(QUORUM_LOST, "Force a new cluster");
+    let stop = page.commands();
+    for survivor in others.iter().chain([&machine]) {
+        drill.on(*survivor, &stop, &[]);
+    }
+    drill.on(machine, &page.commands(), &[]);
+    let mut copies = Vec::new();
+    for other in others {
+        // This stands in for the copy over the network.
+        let copy = drill.path(machine, &format!("/var/lib/kontiki/survivor-m{other}")).display().to_string();
+        drill.shell.run(&format!("cp -a {} {copy}", drill.path(*other, "/var/lib/kontiki/data").display()));
+        copies.push(copy);
+    }
+    let report = drill.on(machine, &page.commands(), &[("COPIES", &copies.join(" "))]);
+    drill.on(machine, &page.commands(), &[]);
+    report
+}
+
+/// Adds the second and the third machine to a cluster that has only the first.
+pub fn add_others(drill: &mut Drill) {
+    for machine in [1, 2] {
+        add(drill, machine);
+        let voters = format!("{0} of {0} voting members are responding", machine + 1);
+        drill.shell.until("kontiki ctl status", |_, text| text.contains(&voters));
+    }
+    drill.healthy();
+}
+
+/// Follows "Force one member in place".
 pub fn force_new_cluster(drill: &mut Drill, machine: usize) {
-    let mut page = Section::page(QUORUM_LOST);
+    let mut page = Section::under(QUORUM_LOST, "Force one member in place");
     let report = drill.on(machine, &page.commands(), &[]);
     assert!(report.contains("the highest last log index"), "{report}");
     drill.on(machine, &page.commands(), &[]);
@@ -34,10 +64,30 @@ pub fn force_new_cluster(drill: &mut Drill, machine: usize) {
 }
 
 #[test]
+fn quorum_lost_and_the_chosen_survivor_is_behind() {
+    let mut drill = Drill::start(3, "").with_tenant();
+    drill.put("before", "kept");
+    drill.cluster.kill(0);
+    drill.put("missed", "kept");
+    drill.cluster.kill(2);
+    drill.cluster.kill(1);
+    std::fs::remove_dir_all(drill.path(2, "/var/lib/kontiki/data")).unwrap();
+
+    let report = recover(&mut drill, 0, &[1]);
+    assert!(report.lines().any(|line| line.starts_with("tenant shop") && line.contains("from m1")), "{report}");
+    drill.put("alone", "written");
+    drill.on(1, "mv /var/lib/kontiki/data /var/lib/kontiki/before-force", &[]);
+    add_others(&mut drill);
+    // The new members have the tenant, and are a quorum for it.
+    drill.cluster.kill(0);
+    assert_eq!(["before", "missed", "alone"].map(|key| drill.get(2, key)), ["kept", "kept", "written"]);
+}
+
+#[test]
 fn quorum_lost() {
     let symptoms = Section::under(QUORUM_LOST, "Symptoms");
     let limitations = Section::under(QUORUM_LOST, "Limitations");
-    let mut drill = Drill::start(3, "");
+    let mut drill = Drill::start(3, "").with_tenant();
     drill.put("before", "kept");
     assert_eq!(drill.get(0, "before"), "kept");
     for lost in [1, 2] {
@@ -50,11 +100,7 @@ fn quorum_lost() {
 
     force_new_cluster(&mut drill, 0);
     drill.put("alone", "written");
-    for machine in [1, 2] {
-        add(&mut drill, machine);
-        let voters = format!("{0} of {0} voting members are responding", machine + 1);
-        drill.shell.until("kontiki ctl status", |_, text| text.contains(&voters));
-    }
+    add_others(&mut drill);
     // The setting is still there on a machine whose operator forgot the last command. It must not count again.
     drill.on(0, "echo 'force-new-cluster: true' >> /etc/kontiki/kontiki.yaml\nsystemctl restart kontiki", &[]);
     drill.logs(0, limitations.quotes("ignoring --force-new-cluster"));
@@ -68,7 +114,7 @@ fn quorum_lost() {
 #[test]
 fn a_member_does_not_come_back() {
     let mut page = Section::page("etcd/runbooks/member-down.md");
-    let mut drill = Drill::start(3, "");
+    let mut drill = Drill::start(3, "").with_tenant();
     drill.put("before", "kept");
     let id = drill.id(2);
     drill.cluster.kill(2);

@@ -11,4 +11,5 @@ mod page;
 mod sharded;
 mod shell;
 mod split_brain;
+mod tenants;
 mod tutorials;

@@ -2,7 +2,7 @@
 
 use super::data::restore;
 use super::drill::Drill;
-use super::members::{add, force_new_cluster, replace};
+use super::members::{add_others, force_new_cluster, replace};
 use super::page::Section;
 
 const DATA: &str = "/var/lib/kontiki/data";
@@ -63,18 +63,14 @@ fn two_of_three_start_on_empty_volumes() {
     drill.doctor_finds(&page, "two-histories", "m1");
 
     let (look, has) = (page.commands(), |dump: &str, key| dump.contains(&format!("key=\"{key}\"")));
+    drop(page.commands()); // these are for tenants
     on(&mut drill, &[2], STOP);
     let (minority, majority) = (drill.on(0, &look, &[]), drill.on(1, &look, &[]));
     assert!(has(&minority, "old") && !has(&minority, "new"), "{minority}");
     assert!(has(&majority, "new") && !has(&majority, "old"), "{majority}");
     on(&mut drill, &[1, 2], &format!("mv {DATA} {DATA}-other"));
     force_new_cluster(&mut drill, 0);
-    for machine in [1, 2] {
-        add(&mut drill, machine);
-        let voters = format!("{0} of {0} voting members are responding", machine + 1);
-        drill.shell.until("kontiki ctl status", |_, text| text.contains(&voters));
-    }
-    drill.healthy();
+    add_others(&mut drill);
     assert_eq!([drill.get(2, "old"), drill.get(2, "new")], ["there", ""]);
     assert!(name(&drill, 2) == name(&drill, 0) && name(&drill, 0) != first_name);
 }
