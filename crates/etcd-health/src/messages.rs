@@ -61,6 +61,11 @@ impl Refusal {
     }
 }
 
+/// The error of a member whose write to a log is stalled.
+pub const DISK_HANGS: &str = "kontiki: the disk with this member's log does not respond";
+/// The error of a member that has run out of disk space.
+pub const DISK_FULL: &str = "kontiki: a disk of this member is full";
+
 /// Begins the errors about tenants.
 pub const TENANTS: &str = "kontiki: tenants: ";
 
@@ -85,8 +90,8 @@ impl MemberError<'_> {
         let first_but_id = text.split_whitespace().find(|field| !field.starts_with("memberID:"));
         match text {
             "etcdserver: no leader" => MemberError::NoLeader,
-            "kontiki: the disk with this member's log does not respond" => MemberError::DiskHangs(text),
-            "kontiki: a disk of this member is full" => MemberError::DiskFull(text),
+            DISK_HANGS => MemberError::DiskHangs(text),
+            DISK_FULL => MemberError::DiskFull(text),
             _ if text.starts_with(PEER_TLS) => MemberError::PeerTls(text),
             _ if text.starts_with(TENANTS) => MemberError::Tenants(&text[TENANTS.len()..]),
             _ if text.starts_with(HISTORY_CONFLICT) => MemberError::HistoryConflict(text),

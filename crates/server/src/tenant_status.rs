@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kontiki_etcd_health::messages::TENANTS;
+use kontiki_etcd_health::messages::{DISK_FULL, DISK_HANGS, TENANTS};
 use kontiki_etcd_health::tenants::{Moving, leaderless_error};
 use kontiki_store::Store;
 use kontiki_store::tenants::Host;
@@ -28,6 +28,10 @@ impl TenantStatus {
         if figures.troubled > 0 {
             troubles.push(format!("{TENANTS}cannot serve {} of the tenants", figures.troubled));
         }
+        // The default tenant notices these only when it writes, which it may never do.
+        let disk = host.disk_condition();
+        troubles.extend(disk.is_full.then(|| DISK_FULL.to_owned()));
+        troubles.extend(disk.is_stalled.then(|| DISK_HANGS.to_owned()));
         // A short election is no trouble, so a tenant must lack a leader at two looks in a row.
         let leaderless = if figures.leaderless > 0 { host.leaderless_names() } else { BTreeSet::new() };
         let lasting: BTreeSet<&str> = leaderless.intersection(&self.leaderless).map(String::as_str).collect();

@@ -130,6 +130,29 @@ async fn list_and_show_add_up_all_members() {
     });
 }
 
+#[cfg(target_os = "linux")]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stalled_disk_is_reported_although_only_a_tenant_writes() {
+    let machine = tempfile::tempdir().unwrap();
+    let library = machine.path().join("trouble.so");
+    crate::support::build_trouble(&library);
+    let mut site = Site::prepare(3, &[]);
+    site.cluster.set_variable(2, "LD_PRELOAD", library);
+    site.cluster.set_variable(2, "MACHINE", machine.path().to_owned());
+    site.cluster.start_all().await;
+    site.insists("tenant create shop");
+    let status = || run(site.cluster.directory(), &site.words("ctl status")).1;
+    until("the cluster is healthy", || status().contains("is healthy"));
+
+    let hung = machine.path().join("hung-disk");
+    std::fs::write(&hung, "").unwrap();
+    site.insists("ctl --tenant shop put key value");
+    until("the status names the disk", || status().contains("Check the disk of m2"));
+    assert_eq!(site.metric(2, "kontiki_disk_stalled").await, Some(1.0));
+    std::fs::remove_file(hung).unwrap();
+    until("the cluster is healthy again", || status().contains("is healthy"));
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn commands_say_when_they_leave_out_tenants() {
     const NOTE: &str = "applies only to the default tenant";

@@ -16,8 +16,9 @@ pub(crate) fn status(server: &Server) -> rpc::StatusResponse {
     let status = server.store.status();
     let versions = &server.settings.versions;
     let downgrade = server.store.downgrade_target().map(|target| format!("{target}.0"));
-    let of_tenants =
+    let mut of_tenants =
         if server.tenant.is_none() { server.tenant_status.borrow().errors(&server.store) } else { Vec::new() };
+    of_tenants.retain(|error| !status.errors.contains(error)); // both may report the same disk
     rpc::StatusResponse {
         header: Some(server.current_header()),
         version: versions.server.clone(),

@@ -39,7 +39,11 @@ pub fn all(seen: &Seen, settings: &Settings, options: &Options, audience: Audien
                 space::check(&case, &mut found);
                 load::check(&case, &mut found);
                 identity::check(&case, &mut found);
-                backups::check(&case, &mut found);
+                match settings.tenant {
+                    // A tenant's own metrics say nothing about its backups.
+                    Some(_) => found.gap("backups", "run `kontiki doctor` without --tenant"),
+                    None => backups::check(&case, &mut found),
+                }
                 tenants::check(&case, &mut found);
                 tenant_margins::check(&case, &mut found);
             }
