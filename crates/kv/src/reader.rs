@@ -69,6 +69,21 @@ impl Reader {
         Ok((range::range(pinned.moment(), request, outline, &mut Budget::of(usize::MAX))?, pinned.revision))
     }
 
+    /// As [`Reader::range`]. None if the result would take more than `bytes_max` bytes of memory.
+    ///
+    /// # Errors
+    /// As [`Reader::range`].
+    pub fn range_within(
+        &self,
+        request: &RangeRequest,
+        bytes_max: usize,
+    ) -> Result<Option<(RangeResult, i64)>, Failure> {
+        let (pinned, outline) = self.pin_range(request);
+        let mut budget = Budget::of(bytes_max);
+        let result = range::range(pinned.moment(), request, outline, &mut budget)?;
+        Ok((!budget.is_exceeded()).then_some((result, pinned.revision)))
+    }
+
     /// Begins to read a range in pieces, in the order of keys. The sort order of the request is ignored.
     ///
     /// # Errors

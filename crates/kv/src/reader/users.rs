@@ -17,6 +17,12 @@ impl Reader {
         (state.auth.enabled, state.auth.revision)
     }
 
+    /// About the memory that the users and roles take. The time for this grows with their number.
+    #[must_use]
+    pub fn auth_bytes(&self) -> usize {
+        read(&self.state).auth.memory_bytes()
+    }
+
     /// A user.
     #[must_use]
     pub fn user(&self, name: &str) -> Option<Arc<User>> {

@@ -2,8 +2,8 @@
 //!
 //! - [`AuthCommand`](crate::AuthCommand) changes them according to the rules in `rules`. `records` defines users and
 //!   roles.
-//! - `ranges` has the permissions of a user as a sorted union of ranges, so a decision takes logarithmic time. The
-//!   union is computed again only for the users that a change affects.
+//! - `ranges` has the permissions of a role as a sorted union of ranges, which all users with that role share. A
+//!   decision takes logarithmic time for each role of the user.
 //! - `access` decides about a decoded request. The server asks it before it carries out a request, and every member
 //!   asks it again when the entry is applied, if the entry has a user ([`Proposer`]).
 //! - `tokens` has the simple tokens that were issued, as hashes. The `store` crate decides how long a token lives, and
@@ -50,6 +50,8 @@ pub(crate) struct Auth {
     pub(crate) revision: u64,
     pub(crate) users: BTreeMap<Arc<str>, Arc<User>>,
     pub(crate) roles: BTreeMap<Arc<str>, Arc<Role>>,
+    /// The permissions of each role in the form for decisions.
+    role_grants: BTreeMap<Arc<str>, Grants>,
     pub(crate) tokens: Tokens,
 }
 
@@ -74,7 +76,7 @@ impl DerefMut for SharedAuth {
 impl Default for Auth {
     fn default() -> Auth {
         let (users, roles) = (BTreeMap::new(), BTreeMap::new());
-        Auth { enabled: false, revision: 1, users, roles, tokens: Tokens::default() }
+        Auth { enabled: false, revision: 1, users, roles, role_grants: BTreeMap::new(), tokens: Tokens::default() }
     }
 }
 
@@ -88,7 +90,7 @@ impl Auth {
         for row in RowScan::all(view, Table::AuthRoles) {
             let (name, row) = row?;
             let role = codec::decode_role(&name, &row)?;
-            auth.roles.insert(Arc::clone(&role.name), Arc::new(role));
+            auth.insert_role(role);
         }
         for row in RowScan::all(view, Table::AuthUsers) {
             let (name, row) = row?;
@@ -98,7 +100,10 @@ impl Auth {
         }
         for row in RowScan::all(view, Table::AuthTokens) {
             let (digest, row) = row?;
-            let (digest, token) = codec::decode_token(&digest, &row)?;
+            let (digest, mut token) = codec::decode_token(&digest, &row)?;
+            if let Some(user) = auth.users.get(&token.user) {
+                token.user = Arc::clone(&user.name); // one copy of the name for all tokens
+            }
             auth.tokens.insert(digest, token);
         }
         Ok(auth)
@@ -106,8 +111,36 @@ impl Auth {
 
     /// The union of the permissions of a user's roles.
     fn grants_of(&self, user: &User) -> Grants {
-        let roles = user.roles.iter().filter_map(|role| self.roles.get(role));
-        Grants::of(roles.flat_map(|role| &role.permissions))
+        Grants::union(user.roles.iter().filter_map(|role| self.role_grants.get(role)))
+    }
+
+    /// Adds or replaces a role. The grants of its users must be computed again.
+    fn insert_role(&mut self, role: Role) {
+        self.role_grants.insert(Arc::clone(&role.name), Grants::of(role.permissions.iter()));
+        self.roles.insert(Arc::clone(&role.name), Arc::new(role));
+    }
+
+    fn remove_role(&mut self, name: &str) {
+        self.role_grants.remove(name);
+        self.roles.remove(name);
+    }
+
+    /// About the memory of the users and roles, without the tokens.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        /// For a user, a role, a permission, or a role of a user.
+        const ENTRY_BYTES: usize = 320;
+        let mut bytes = 0;
+        for user in self.users.values() {
+            bytes += ENTRY_BYTES + user.name.len() + user.password.as_ref().map_or(0, |hash| hash.0.len());
+            bytes += user.roles.iter().map(|role| ENTRY_BYTES + role.len()).sum::<usize>();
+        }
+        for role in self.roles.values() {
+            bytes += ENTRY_BYTES + role.name.len();
+            // The grants have up to two more copies of a key.
+            let ranges = role.permissions.iter().map(|permission| &permission.range);
+            bytes += ranges.map(|range| ENTRY_BYTES + 3 * range.key.len() + range.range_end.len()).sum::<usize>();
+        }
+        bytes
     }
 
     /// The row that has the switch and the revision.

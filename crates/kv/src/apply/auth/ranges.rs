@@ -1,7 +1,9 @@
-//! The permissions of a user as two sorted lists of ranges, one for reading and one for writing. The ranges in a list
-//! neither overlap nor touch.
+//! The permissions of a role as two sorted lists of ranges, one for reading and one for writing. The ranges in a list
+//! neither overlap nor touch. A user refers to the lists of its roles, because copies would take memory in proportion to
+//! users times permissions.
 
 use std::cmp::Ordering;
+use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -41,7 +43,10 @@ struct IntervalSet(Vec<Interval>);
 
 impl IntervalSet {
     fn of<'r>(ranges: impl Iterator<Item = &'r KeyRange>) -> IntervalSet {
-        let mut intervals: Vec<Interval> = ranges.map(Interval::of).collect();
+        IntervalSet::joining(ranges.map(Interval::of).collect())
+    }
+
+    fn joining(mut intervals: Vec<Interval>) -> IntervalSet {
         intervals.sort_by(|left, right| left.start.cmp(&right.start));
         let mut union: Vec<Interval> = Vec::with_capacity(intervals.len());
         for next in intervals {
@@ -55,6 +60,13 @@ impl IntervalSet {
             }
         }
         IntervalSet(union)
+    }
+
+    /// The ranges that overlap an interval.
+    fn overlapping(&self, wanted: &Interval) -> &[Interval] {
+        let first = self.0.partition_point(|interval| interval.end.as_ref().is_some_and(|end| *end <= wanted.start));
+        let rest = &self.0[first..];
+        &rest[..rest.partition_point(|interval| wanted.end.as_ref().is_none_or(|end| interval.start < *end))]
     }
 
     /// Only the last range that starts at or before a key can contain it.
@@ -73,12 +85,16 @@ impl IntervalSet {
     }
 }
 
-/// What a user may read and write.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Grants {
+/// What one role allows.
+#[derive(Debug, PartialEq, Eq)]
+struct Allowed {
     read: IntervalSet,
     write: IntervalSet,
 }
+
+/// What a user may read and write.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Grants(Vec<Arc<Allowed>>);
 
 impl Grants {
     /// The union of some permissions.
@@ -86,22 +102,44 @@ impl Grants {
     pub fn of<'p>(permissions: impl Iterator<Item = &'p Permission> + Clone) -> Grants {
         let read = permissions.clone().filter(|permission| permission.kind.reads());
         let write = permissions.filter(|permission| permission.kind.writes());
-        Grants {
+        let allowed = Allowed {
             read: IntervalSet::of(read.map(|permission| &permission.range)),
             write: IntervalSet::of(write.map(|permission| &permission.range)),
+        };
+        if allowed.read.0.is_empty() && allowed.write.0.is_empty() {
+            return Grants::default();
         }
+        Grants(vec![Arc::new(allowed)])
+    }
+
+    /// The union of other grants, which shares their ranges.
+    pub(super) fn union<'g>(parts: impl Iterator<Item = &'g Grants>) -> Grants {
+        Grants(parts.flat_map(|part| &part.0).cloned().collect())
     }
 
     /// True if every key of a range may be read.
     #[must_use]
     pub fn may_read(&self, range: &KeyRange) -> bool {
-        self.read.contains(range)
+        self.cover(range, |allowed| &allowed.read)
     }
 
     /// True if every key of a range may be written.
     #[must_use]
     pub fn may_write(&self, range: &KeyRange) -> bool {
-        self.write.contains(range)
+        self.cover(range, |allowed| &allowed.write)
+    }
+
+    fn cover(&self, range: &KeyRange, set: fn(&Allowed) -> &IntervalSet) -> bool {
+        if self.0.iter().any(|allowed| set(allowed).contains(range)) {
+            return true;
+        }
+        if self.0.len() < 2 || range.range_end.is_empty() {
+            return false;
+        }
+        // Several roles may cover the range together.
+        let wanted = Interval::of(range);
+        let pieces = self.0.iter().flat_map(|allowed| set(allowed).overlapping(&wanted));
+        IntervalSet::joining(pieces.cloned().collect()).contains(range)
     }
 
     /// True if a key may be read.
@@ -119,4 +157,33 @@ impl Grants {
 
 fn one(key: &Bytes) -> KeyRange {
     KeyRange { key: key.clone(), range_end: Bytes::new() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::request::PermissionKind;
+
+    #[test]
+    fn roles_decide_as_the_union_of_their_permissions_does() {
+        let ends = ["", "\0", "a", "b", "b\0", "c", "d"];
+        let ranges =
+            ends[2..].iter().flat_map(|key| ends.map(|end| KeyRange { key: (*key).into(), range_end: end.into() }));
+        let ranges: Vec<KeyRange> = ranges.collect();
+        let sensible = ranges.iter().filter(|range| range.range_end[..] <= [0][..] || range.key < range.range_end);
+        let permissions: Vec<Permission> =
+            sensible.map(|range| Permission { kind: PermissionKind::Read, range: range.clone() }).collect();
+        for first in permissions.windows(2) {
+            for second in &permissions {
+                let roles = [Grants::of(first.iter()), Grants::of([second].into_iter())];
+                let shared = Grants::union(roles.iter());
+                assert!(Arc::ptr_eq(&shared.0[0], &roles[0].0[0]));
+                let copied = Grants::of(first.iter().chain([second]));
+                for range in &ranges {
+                    assert_eq!(shared.may_read(range), copied.may_read(range), "{first:?} {second:?} {range:?}");
+                    assert!(!shared.may_write(range));
+                }
+            }
+        }
+    }
 }

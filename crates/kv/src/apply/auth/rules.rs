@@ -175,7 +175,7 @@ fn role_delete(state: &mut State, name: &str) -> Result<(), OperationError> {
     }
     role(state, name)?;
     bump(state);
-    state.auth.roles.remove(name);
+    state.auth.remove_role(name);
     state.write_row(Table::AuthRoles, name.as_bytes(), None);
     for user in holders(state, name) {
         let mut user = User::clone(&user);
@@ -262,7 +262,7 @@ fn write_user(state: &mut State, mut user: User) {
 
 fn write_role(state: &mut State, role: Role) {
     state.write_row(Table::AuthRoles, role.name.as_bytes(), Some(encode_role(&role)));
-    state.auth.roles.insert(Arc::clone(&role.name), Arc::new(role));
+    state.auth.insert_role(role);
 }
 
 /// Writes a role with changed permissions, and computes those of the users who have it.
