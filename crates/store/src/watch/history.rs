@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use kontiki_kv::{Failure, OperationError, Reader};
 
+use super::queue::weight;
 use super::span::Span;
 use super::{SharedEvent, WatchFilter};
 
@@ -19,6 +20,8 @@ const PAGE_BYTES: usize = 1 << 20;
 const LARGE: u32 = if cfg!(test) { 4 } else { 65_536 };
 /// Most pages that are kept.
 const PAGES_MAX: usize = 16;
+/// Most bytes of these pages, without the newest one. A page with a large revision can have any size.
+const KEPT_BYTES_MAX: usize = 32 << 20;
 /// If at least this many watches are behind, pages begin at round revisions. So watches that have stopped at different
 /// revisions share them.
 const MANY: usize = if cfg!(test) { 3 } else { 16 };
@@ -34,13 +37,14 @@ pub struct Page {
     events: Vec<SharedEvent>,
     /// Positions of the events, sorted by key and then by revision.
     by_key: Vec<u32>,
+    bytes: usize,
 }
 
 impl Page {
     fn new(first: i64, next_revision: i64, events: Vec<SharedEvent>) -> Page {
         let mut by_key: Vec<u32> = (0..u32::try_from(events.len()).unwrap_or(u32::MAX)).collect();
         by_key.sort_by(|&one, &other| events[one as usize].kv.key.cmp(&events[other as usize].kv.key));
-        Page { first, next_revision, only: None, events, by_key }
+        Page { first, next_revision, only: None, bytes: weight(&events), events, by_key }
     }
 
     /// The events for a watch, beginning at a revision, in order.
@@ -112,7 +116,7 @@ impl History {
 
     fn keep(&self, page: Page) -> Arc<Page> {
         let (page, mut pages) = (Arc::new(page), self.pages());
-        if pages.len() == PAGES_MAX {
+        while pages.len() == PAGES_MAX || pages.iter().map(|page| page.bytes).sum::<usize>() > KEPT_BYTES_MAX {
             pages.pop_front();
         }
         pages.push_back(Arc::clone(&page));

@@ -52,6 +52,8 @@ pub struct Hub {
     lagging: AtomicUsize,
     /// Bytes that wait in the queues of all streams.
     queued: Arc<AtomicUsize>,
+    /// For a tenant, the part of them that is its own.
+    queued_here: Option<Arc<AtomicUsize>>,
     bounds: WatchBounds,
     /// The history, for watches that are behind.
     pub history: History,
@@ -104,14 +106,15 @@ impl Hub {
             streams: AtomicUsize::new(0),
             lagging: AtomicUsize::new(0),
             queued: Arc::default(),
+            queued_here: None,
             bounds,
             history: History::default(),
         }
     }
 
-    /// Lets the queues of this hub count for the same limit as those of others.
+    /// Lets the queues of this hub count for the same limit as those of others, and for a limit of their own.
     pub fn sharing(self, queued: Arc<AtomicUsize>) -> Hub {
-        Hub { queued, ..self }
+        Hub { queued, queued_here: Some(Arc::default()), ..self }
     }
 
     /// Lowers the limit for new watches. Zero means the usual one.
@@ -186,7 +189,8 @@ impl Hub {
     pub fn new_stream(&self) -> (u64, Arc<Queue>) {
         let number = self.next_stream.fetch_add(1, Ordering::Relaxed);
         self.streams.fetch_add(1, Ordering::Relaxed);
-        (number, Arc::new(Queue::new(Arc::clone(&self.queued), self.bounds)))
+        let queue = Queue::new(Arc::clone(&self.queued), self.bounds).of_tenant(self.queued_here.clone());
+        (number, Arc::new(queue))
     }
 
     /// How much is waiting in all streams.

@@ -13,6 +13,12 @@ use super::{SharedEvent, WatchBounds, WatchFilter, WatchKind, WatchResponse};
 const TOTAL_BYTES_MAX: usize = 512 << 20;
 /// Above that limit, each queue may still have this many bytes.
 const QUEUED_BYTES_LEAST: usize = 64 << 10;
+/// The limit for all queues of one tenant. Above it, even an empty queue accepts no events.
+const TENANT_BYTES_MAX: usize = 32 << 20;
+/// What a waiting event counts for that limit, in addition to its weight.
+const EVENT_BYTES: usize = 320;
+/// An empty queue of a tenant keeps room for at most this many items.
+const KEPT_ITEMS_MAX: usize = 8;
 /// Most events in one response to a client that is behind.
 const JOINED_EVENTS_MAX: usize = 256;
 /// Most bytes of these events. Clients accept messages of a few MiB.
@@ -25,6 +31,8 @@ pub struct Queue {
     wake: Notify,
     /// Bytes that wait in all queues.
     total: Arc<AtomicUsize>,
+    /// If the stream belongs to a tenant, the bytes in all queues of that tenant.
+    tenant: Option<Arc<AtomicUsize>>,
     bounds: WatchBounds,
 }
 
@@ -33,6 +41,8 @@ struct Waiting {
     items: VecDeque<Item>,
     events: usize,
     bytes: usize,
+    /// The responses that have no events.
+    notices: usize,
     /// How many items were taken so far. This is also the position of the first one that waits.
     taken: u64,
     /// For each watch with waiting events, the position of its last response, and the bytes in it. New events are added
@@ -54,17 +64,40 @@ pub enum Item {
 }
 
 /// The bytes that events count. If several queues contain the same event, it counts in each of them.
-fn weight(events: &[SharedEvent]) -> usize {
+pub(super) fn weight(events: &[SharedEvent]) -> usize {
     let weights = events.iter().map(|event| {
         event.kv.key.len() + event.kv.value.len() + event.prev_kv.as_ref().map_or(0, |kv| kv.value.len()) + 64
     });
     weights.sum()
 }
 
+fn is_notice(item: &Item) -> bool {
+    matches!(item, Item::Response(response) if !matches!(response.kind, WatchKind::Events(_)))
+}
+
 impl Queue {
     /// Creates an empty queue. `total` counts the bytes of all queues.
     pub fn new(total: Arc<AtomicUsize>, bounds: WatchBounds) -> Queue {
-        Queue { waiting: Mutex::default(), wake: Notify::new(), total, bounds }
+        Queue { waiting: Mutex::default(), wake: Notify::new(), total, tenant: None, bounds }
+    }
+
+    /// The same queue, which also counts for the limit of a tenant.
+    pub fn of_tenant(mut self, tenant: Option<Arc<AtomicUsize>>) -> Queue {
+        self.tenant = tenant;
+        self
+    }
+
+    /// The number of waiting responses that have no events.
+    pub fn notices(&self) -> usize {
+        self.waiting().notices
+    }
+
+    /// Counts events that no longer wait.
+    fn uncount(&self, events: usize, bytes: usize) {
+        self.total.fetch_sub(bytes, Relaxed);
+        if let Some(tenant) = &self.tenant {
+            tenant.fetch_sub(bytes + events * EVENT_BYTES, Relaxed);
+        }
     }
 
     fn waiting(&self) -> MutexGuard<'_, Waiting> {
@@ -82,6 +115,7 @@ impl Queue {
         if matches!(&item, Item::Response(WatchResponse { kind: WatchKind::Progress, .. })) {
             waiting.last.clear(); // later events must not be added to responses before it
         }
+        waiting.notices += usize::from(is_notice(&item));
         waiting.items.push_back(item);
         drop(waiting);
         self.wake.notify_one();
@@ -96,6 +130,13 @@ impl Queue {
             return false;
         }
         let bytes = weight(&events);
+        if let Some(tenant) = &self.tenant {
+            // Only the hub's distributor adds events, so nothing is added between the check and the count.
+            if tenant.load(Relaxed) > TENANT_BYTES_MAX {
+                return false;
+            }
+            tenant.fetch_add(bytes + events.len() * EVENT_BYTES, Relaxed);
+        }
         waiting.events += events.len();
         waiting.bytes += bytes;
         self.total.fetch_add(bytes, Relaxed);
@@ -146,6 +187,10 @@ impl Queue {
         let item = waiting.items.pop_front()?;
         let place = waiting.taken;
         waiting.taken += 1;
+        waiting.notices -= usize::from(is_notice(&item));
+        if self.tenant.is_some() && waiting.items.is_empty() {
+            waiting.items.shrink_to(KEPT_ITEMS_MAX);
+        }
         if let Item::Response(WatchResponse { watch_id, kind: WatchKind::Events(events), .. }) = &item {
             if waiting.last.get(watch_id).is_some_and(|(last, _)| *last == place) {
                 waiting.last.remove(watch_id);
@@ -153,7 +198,7 @@ impl Queue {
             let bytes = weight(events);
             waiting.events -= events.len();
             waiting.bytes -= bytes;
-            self.total.fetch_sub(bytes, Relaxed);
+            self.uncount(events.len(), bytes);
         }
         Some(item)
     }
@@ -173,6 +218,7 @@ impl Queue {
 
 impl Drop for Queue {
     fn drop(&mut self) {
-        self.total.fetch_sub(self.waiting().bytes, Relaxed);
+        let waiting = self.waiting();
+        self.uncount(waiting.events, waiting.bytes);
     }
 }

@@ -236,6 +236,13 @@ impl WatchStream {
         });
     }
 
+    /// The number of waiting responses that have no events. Each request can add one, so a server should read no more
+    /// requests while there are many.
+    #[must_use]
+    pub fn waiting_notices(&self) -> usize {
+        self.queue.notices()
+    }
+
     /// The next response, if there is one now.
     pub fn try_next(&mut self) -> Option<WatchResponse> {
         loop {

@@ -503,3 +503,16 @@ async fn the_id_of_a_watch_that_has_ended_can_be_used_again() {
         }
     }
 }
+
+#[test]
+fn the_queues_of_a_tenant_share_a_limit_even_if_each_is_empty() {
+    let tenant: Arc<AtomicUsize> = Arc::default();
+    let queues: Vec<Queue> = (0..100).map(|_| queue(BOUNDS).0.of_tenant(Some(tenant.clone()))).collect();
+    let large = event(1, 1 << 20);
+    let accepted = queues.iter().filter(|queue| queue.push_events(1, 1, false, vec![large.clone()])).count();
+    assert_eq!(accepted, 32);
+    queues[0].pop();
+    assert!(queues[99].push_events(1, 1, false, vec![large]));
+    drop(queues);
+    assert_eq!(tenant.load(Relaxed), 0);
+}
