@@ -8,6 +8,9 @@ use bytes::Bytes;
 use h2::RecvStream;
 use hyper::body::{Body as HttpBody, Frame, Incoming, SizeHint};
 use tokio::sync::mpsc;
+use tonic::Status;
+
+use crate::memory::{Spool, SpoolError};
 
 /// The body of a request or a response.
 #[derive(Debug)]
@@ -22,6 +25,8 @@ pub enum Body {
     Http1(Incoming),
     /// What a client sends in HTTP/2.
     Http2(RecvStream),
+    /// The same, charged to a pool.
+    Spooled(Spool),
 }
 
 /// The response is incomplete. The connection or stream must not end as if it were complete.
@@ -39,6 +44,8 @@ pub enum BodyError {
     Http1(#[from] hyper::Error),
     /// The stream has failed.
     Http2(#[from] h2::Error),
+    /// There is no memory for the body.
+    Refused(Status),
 }
 
 impl From<Bytes> for Body {
@@ -71,6 +78,10 @@ impl Body {
                 stream.flow_control().release_capacity(piece.len())?;
                 Poll::Ready(Some(Ok(piece)))
             }
+            Body::Spooled(spool) => spool.poll_data(context).map_err(|error| match error {
+                SpoolError::Broken(error) => BodyError::Http2(error),
+                SpoolError::Refused(status) => BodyError::Refused(status),
+            }),
         }
     }
 }
@@ -90,7 +101,7 @@ impl HttpBody for Body {
     fn size_hint(&self) -> SizeHint {
         match self {
             Body::Whole(bytes) => SizeHint::with_exact(bytes.len() as u64),
-            Body::Pieces(_) | Body::Long(_) | Body::Http1(_) | Body::Http2(_) => SizeHint::default(),
+            Body::Pieces(_) | Body::Long(_) | Body::Http1(_) | Body::Http2(_) | Body::Spooled(_) => SizeHint::default(),
         }
     }
 }

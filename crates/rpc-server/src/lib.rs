@@ -10,6 +10,7 @@ mod counters;
 pub mod grpc;
 pub mod gzip;
 mod listener;
+pub mod memory;
 pub mod metrics;
 mod open_files;
 mod policy;

@@ -11,6 +11,7 @@ use h2::server::SendResponse;
 use http::{Request, Response};
 
 use crate::body::Body;
+use crate::memory::StreamTable;
 
 /// How a client has reached the server.
 #[derive(Debug)]
@@ -25,6 +26,8 @@ pub struct Arrival {
     pub certificate_not_before: Option<i64>,
     /// The host name that the client has asked for in its TLS handshake.
     pub server_name: Option<Box<str>>,
+    /// Accounts for the connection's streams, once the service has named a pool.
+    pub streams: Arc<StreamTable>,
 }
 
 /// Answers the requests of a listener.
@@ -55,7 +58,7 @@ pub trait Calls: Send {
     fn advance(&mut self, context: &mut Context<'_>) -> usize;
 }
 
-/// An empty set of calls, each of which is served by `serve`.
+/// An empty set of calls, each of which is served by `serve`. Even an empty set takes the size of one future.
 pub fn calls<'a, F>(serve: impl Fn(Request<RecvStream>, SendResponse<Bytes>) -> F + Send + 'a) -> Box<dyn Calls + 'a>
 where
     F: Future<Output = ()> + Send + 'a,

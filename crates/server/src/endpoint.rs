@@ -4,26 +4,25 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::{BoxFuture, Either};
+use futures_util::future::BoxFuture;
 use h2::RecvStream;
 use h2::server::SendResponse;
 use http::{Request, Response};
 use kontiki_rpc_server::grpc::Unsent;
+use kontiki_rpc_server::memory::RequestStream;
 use kontiki_rpc_server::{Arrival, Body, Calls, Limits, Service, Settings, calls, open_files_limit};
-use kontiki_store::StoreError;
 use tonic::Status;
 
 use crate::arrival::{CommonName, ListenerKind};
+use crate::call::Rest;
 use crate::connection_limits::within_open_files;
-use crate::grpc::Metadata;
 use crate::identity::{Client, Identifier};
 use crate::options::ServerOptions;
 use crate::selection::Selection;
-use crate::share::{Lane, Mode};
 use crate::shared::Server;
 use crate::tenant_connections::TenantConnections;
 use crate::tenant_names::in_certificate;
-use crate::{call, errors, grpc, web};
+use crate::{call, grpc, tenant_call, web};
 
 /// The settings for the connections of a listener.
 pub(crate) fn connection_settings(options: &ServerOptions, kind: ListenerKind) -> Settings {
@@ -83,15 +82,13 @@ impl Service for Endpoint {
             });
         }
         let unsent = Unsent::default();
-        calls(move |mut request, respond| {
-            add_name(&mut request, arrival);
-            let Some(client) = self.identifier.at_once(arrival, request.uri().path()) else {
-                return Either::Right(self.call_later(arrival, unsent.clone(), request, respond));
-            };
-            match Selection::of(self.tenant, client, arrival, &mut request) {
-                None => Either::Left(call::serve(&self.server, unsent.clone(), request, respond)),
-                Some(selection) => {
-                    Either::Right(call_tenant(&self.server, selection, unsent.clone(), request, respond))
+        calls(move |request, respond| {
+            // The set of calls takes the size of one future even when it is empty, so the large ones are boxed.
+            let beginning = self.begin(arrival, unsent.clone(), request, respond);
+            async move {
+                let rest = beginning.await;
+                if let Some(rest) = rest {
+                    rest.await;
                 }
             }
         })
@@ -112,24 +109,40 @@ impl Service for Endpoint {
 }
 
 impl Endpoint {
-    /// Serves a call whose client cannot be identified at once.
-    fn call_later<'a>(
+    fn begin<'a>(
         &'a self,
         arrival: &'a Arrival,
         unsent: Unsent,
         mut request: Request<RecvStream>,
         respond: SendResponse<Bytes>,
-    ) -> BoxFuture<'a, ()> {
-        Box::pin(async move {
-            let client = match self.identifier.later(arrival).await {
-                Ok(client) => client,
-                Err(status) => return grpc::refuse(respond, &status),
-            };
-            match Selection::of(self.tenant, client, arrival, &mut request) {
-                None => Box::pin(call::serve(&self.server, unsent, request, respond)).await,
-                Some(selection) => call_tenant(&self.server, selection, unsent, request, respond).await,
-            }
-        })
+    ) -> BoxFuture<'a, Rest> {
+        add_name(&mut request, arrival);
+        match self.identifier.at_once(arrival, request.uri().path()) {
+            Some(client) => self.begin_for(client, arrival, unsent, request, respond),
+            None => Box::pin(async move {
+                match self.identifier.later(arrival).await {
+                    Ok(client) => self.begin_for(client, arrival, unsent, request, respond).await,
+                    Err(status) => {
+                        grpc::refuse(respond, &status);
+                        None
+                    }
+                }
+            }),
+        }
+    }
+
+    fn begin_for<'a>(
+        &'a self,
+        client: Client,
+        arrival: &'a Arrival,
+        unsent: Unsent,
+        mut request: Request<RecvStream>,
+        respond: SendResponse<Bytes>,
+    ) -> BoxFuture<'a, Rest> {
+        match Selection::of(self.tenant, client, arrival, &mut request) {
+            None => Box::pin(call::serve(&self.server, unsent, request.map(RequestStream::Direct), respond)),
+            Some(selection) => Box::pin(tenant_call::grpc(&self.server, selection, arrival, unsent, request, respond)),
+        }
     }
 
     fn respond_to<'a>(
@@ -141,42 +154,8 @@ impl Endpoint {
         let Some(selection) = Selection::of(self.tenant, client, arrival, &mut request) else {
             return Box::pin(web::respond(&self.server, self.kind, arrival.secure, request));
         };
-        Box::pin(async move {
-            let lane = selection.lane;
-            match selection.server(&self.server, None).await {
-                Ok(server) => {
-                    meter(&server, lane, Box::pin(web::respond(&server, self.kind, arrival.secure, request))).await
-                }
-                Err(status) => web::refuse(&status),
-            }
-        })
+        Box::pin(tenant_call::http(&self.server, selection, arrival, self.kind, request))
     }
-}
-
-fn call_tenant(
-    default: &Server,
-    selection: Box<Selection>,
-    unsent: Unsent,
-    request: Request<RecvStream>,
-    respond: SendResponse<Bytes>,
-) -> BoxFuture<'_, ()> {
-    Box::pin(async move {
-        let lane = selection.lane;
-        let server = selection.server(default, Metadata::read(request.headers()).ok().as_ref()).await;
-        let server = match server {
-            Ok(server) => server,
-            Err(status) => return grpc::refuse(respond, &status),
-        };
-        let Some(_place) = server.tenant.as_ref().and_then(|scope| scope.share.open_call()) else {
-            return grpc::refuse(respond, &errors::store(StoreError::TooManyRequests));
-        };
-        // Each layer would have a copy of a future that is not boxed, in every call that waits.
-        meter(&server, lane, Box::pin(call::serve(&server, unsent, request, respond))).await;
-    })
-}
-
-async fn meter<F: Future>(server: &Server, lane: Lane, work: F) -> F::Output {
-    server.tenant.as_ref().expect("a selection leads to a tenant").share.meter(Mode::of(lane), work).await
 }
 
 /// In the certificate of a tenant, only the part after the tenant names a user.

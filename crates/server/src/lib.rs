@@ -4,7 +4,8 @@
 //! only those below it:
 //!
 //! - `endpoint`: what each kind of listener serves, and with which limits. `kontiki-rpc-server` has the connections themselves.
-//! - `selection`: to which tenant a request belongs. `tenant_ports` opens their ports, and `share` limits what they use.
+//! - `selection`: to which tenant a request belongs. `tenant_ports` opens their ports, and `tenant_call` serves
+//!   their requests within the limits of `share` and `memory`.
 //! - `identity`: what a client's certificate allows. `peer_names` keeps the certificates of tenants from the peer port.
 //! - `web`: the JSON gateway, health, version, metrics and, with the feature `console`, the console.
 //! - `call`: a gRPC call from its headers to its status, and the dispatch to its service, for protobuf and JSON alike.
@@ -24,6 +25,7 @@ mod endpoint;
 mod errors;
 mod grpc;
 mod identity;
+mod memory;
 mod methods;
 mod metrics;
 mod options;
@@ -35,6 +37,7 @@ mod serve;
 mod services;
 mod share;
 mod shared;
+mod tenant_call;
 mod tenant_connections;
 mod tenant_names;
 mod tenant_ports;
@@ -46,6 +49,7 @@ mod web;
 pub use connection_limits::ConnectionLimits;
 pub use convert::{delete_range_request, put_request, txn_request};
 pub use kontiki_rpc_server::{Limits, ListenSocket, Listener, raise_open_files_limit};
+pub use memory::TENANT_REQUEST_MEMORY_DEFAULT;
 pub use methods::calls;
 pub use metrics::registry::{MetricFamily, MetricKind, metric_families};
 pub use options::{Console, Feature, ServerOptions, Versions};

@@ -14,6 +14,7 @@ use tonic::Status;
 use crate::errors;
 use crate::grpc::{Metadata, within};
 use crate::identity::{Certificate, Client};
+use crate::memory::CallMemory;
 use crate::share::Lane;
 use crate::shared::Server;
 use crate::shared::tenant::Way;
@@ -74,8 +75,13 @@ impl Selection {
         Some(Box::new(selection))
     }
 
-    /// The server of the tenant, when it is this call's turn.
-    pub async fn server(self, default: &Server, metadata: Option<&Metadata<'_>>) -> Result<Arc<Server>, Status> {
+    /// The server of the tenant, when it is this call's turn. `charge` is given the tenant's ID as soon as that is known.
+    pub async fn server(
+        self,
+        default: &Server,
+        metadata: Option<&Metadata<'_>>,
+        charge: impl FnOnce(u64) -> Result<CallMemory, Status>,
+    ) -> Result<Arc<Server>, Status> {
         within(metadata.and_then(|metadata| metadata.timeout), async {
             if let Some(conflict) = default.store.history_conflict().filter(|conflict| conflict.isolated) {
                 tracing::debug!(conflict.text, "rejected a tenant request because of a split brain");
@@ -88,6 +94,7 @@ impl Selection {
                 None => None,
             };
             let host = host.ok_or_else(|| self.without_tenants())?;
+            let memory = charge(self.record(&host).await?.id)?;
             let tenant = loop {
                 let record = self.record(&host).await?;
                 match host.enter(Arc::clone(&record)).await {
@@ -95,7 +102,7 @@ impl Selection {
                     entered => break entered.map_err(errors::tenant)?,
                 }
             };
-            let server = default.for_tenant(host, tenant, self.way);
+            let server = default.for_tenant(host, tenant, self.way, memory);
             let scope = server.tenant.as_ref().expect("it is the server of a tenant");
             let share = &scope.share;
             if !share.debt(self.lane).is_zero() {

@@ -12,11 +12,12 @@ use crate::arrival::ListenerKind;
 use crate::connection_limits::TENANT_CONNECTIONS_MIN;
 use crate::endpoint::{Endpoint, connection_settings};
 use crate::identity::Identifier;
+use crate::memory::{Budgets, TENANT_REQUEST_MEMORY_DEFAULT};
 use crate::metrics::Metrics;
 use crate::options::ServerOptions;
 use crate::origins::Origins;
 use crate::peer_names::PeerNames;
-use crate::shared::{Server, Settings};
+use crate::shared::{ENVELOPE_BYTES, Server, Settings};
 use crate::tenant_connections::TenantConnections;
 use crate::tenant_ports::Ports;
 
@@ -53,8 +54,12 @@ pub async fn serve_with_tenant_ports(
     ports: Option<RangeInclusive<u16>>,
     shutdown: impl Future<Output = ()>,
 ) -> Result<(), ServeError> {
-    let tenants =
-        TenantOptions { ports, connections_max: TENANT_CONNECTIONS_MIN, identity: IdentityOptions::default() };
+    let tenants = TenantOptions {
+        ports,
+        connections_max: TENANT_CONNECTIONS_MIN,
+        request_memory_bytes: TENANT_REQUEST_MEMORY_DEFAULT,
+        identity: IdentityOptions::default(),
+    };
     serve_with_tenants(store, options, tenants, shutdown).await
 }
 
@@ -66,6 +71,8 @@ pub struct TenantOptions {
     pub ports: Option<RangeInclusive<u16>>,
     /// The most connections of one tenant.
     pub connections_max: usize,
+    /// The memory budget for the requests and responses of one tenant.
+    pub request_memory_bytes: usize,
     /// Which clients may use what.
     pub identity: IdentityOptions,
 }
@@ -112,7 +119,8 @@ fn begin(store: Store, mut options: ServerOptions, tenants: TenantOptions) -> Re
         }
         serving.run(Box::pin(async move { peer_names.follow(&tenants.until_running().await) }));
     }
-    let settings = Settings { administrators, requires_tenant, ..settings(&options) };
+    let budgets = Budgets::new(tenants.request_memory_bytes, options.request_bytes_max + ENVELOPE_BYTES);
+    let settings = Settings { budgets, administrators, requires_tenant, ..settings(&options) };
     let server = Arc::new(Server::new(store, settings, metrics, serving.stopping()));
     let clients = if options.http_listeners.is_empty() { ListenerKind::Clients } else { ListenerKind::Grpc };
     let connections = TenantConnections::new(tenants.connections_max);
@@ -165,6 +173,7 @@ pub(crate) fn settings(options: &ServerOptions) -> Settings {
         slow_request: options.slow_request,
         features: options.features.clone(),
         traces: options.traces.clone(),
+        budgets: Budgets::new(TENANT_REQUEST_MEMORY_DEFAULT, options.request_bytes_max + ENVELOPE_BYTES),
         administrators: BTreeSet::new(),
         requires_tenant: false,
     }

@@ -18,6 +18,8 @@ pub struct TenantSettings {
     pub ports: Option<RangeInclusive<u16>>,
     /// Their budget of memory.
     pub memory_bytes: u64,
+    /// The budget of each for its requests and responses.
+    pub request_memory_bytes: usize,
     /// How long an unused tenant stays open.
     pub idle_timeout: Duration,
 }
@@ -26,6 +28,8 @@ impl TenantSettings {
     pub fn settle(settings: &Settings) -> Result<TenantSettings, ConfigError> {
         let memory = units::size::<{ 16 << 20 }, { 1 << 44 }>(settings.text("tenant-memory"));
         let memory_bytes = memory.map_err(|problem| value_error("tenant-memory", problem))?;
+        let request_memory = units::size::<{ 16 << 20 }, { 1 << 44 }>(settings.text("tenant-request-memory"));
+        let request_memory = request_memory.map_err(|problem| value_error("tenant-request-memory", problem))?;
         let idle_timeout = settings.duration("tenant-idle-timeout");
         if !IDLE_TIMEOUTS.contains(&idle_timeout) {
             let problem = format!("{idle_timeout:?} is out of range: it must be between 1s and 8760h (one year)");
@@ -41,6 +45,7 @@ impl TenantSettings {
         Ok(TenantSettings {
             ports: (!text.is_empty()).then(|| range(text).ok_or_else(wrong)).transpose()?,
             memory_bytes,
+            request_memory_bytes: usize::try_from(request_memory).unwrap_or(usize::MAX),
             idle_timeout,
         })
     }

@@ -189,6 +189,13 @@ fn the_interval_of_progress_reports_has_etcds_bounds() {
 }
 
 #[test]
+fn the_request_memory_of_tenants_has_the_default_of_the_server_and_bounds() {
+    assert_eq!(settle(&[]).unwrap().tenants.request_memory_bytes, kontiki_server::TENANT_REQUEST_MEMORY_DEFAULT);
+    assert_eq!(settle(&["--tenant-request-memory=1GiB"]).unwrap().tenants.request_memory_bytes, 1 << 30);
+    assert!(message(&["--tenant-request-memory=1MiB"]).contains("--tenant-request-memory"));
+}
+
+#[test]
 fn the_idle_timeout_of_tenants_has_a_default_and_bounds() {
     assert_eq!(settle(&[]).unwrap().tenants.idle_timeout, Duration::from_secs(30));
     assert_eq!(settle(&["--tenant-idle-timeout=5m"]).unwrap().tenants.idle_timeout, Duration::from_secs(300));

@@ -533,6 +533,14 @@ const WEB: &[Flag] = &[
          exceeded, idle tenants become dormant before --tenant-idle-timeout has elapsed",
     ),
     own(
+        "tenant-request-memory",
+        Text,
+        "256MiB",
+        "Memory budget of each tenant for its requests and responses on this member, as a size such as 128MiB. When it \
+         is used up, the tenant's reads and watches wait and its new requests fail. The budget is at least 32 times the \
+         largest message, which is 64MiB by default",
+    ),
+    own(
         "tenant-idle-timeout",
         Duration,
         "30s",

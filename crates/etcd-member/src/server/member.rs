@@ -80,8 +80,12 @@ impl Member {
             requires_tenant: config.identity.requires_tenant,
             peer_names,
         };
-        let tenants =
-            TenantOptions { ports: config.tenants.ports.clone(), connections_max: connections.per_tenant, identity };
+        let tenants = TenantOptions {
+            ports: config.tenants.ports.clone(),
+            connections_max: connections.per_tenant,
+            request_memory_bytes: config.tenants.request_memory_bytes,
+            identity,
+        };
         let serving = kontiki_server::serve_with_tenants(store.clone(), options, tenants, async {
             let _ = closing.await; // a member that is dropped also stops its server
         });

@@ -61,8 +61,13 @@ pub(crate) async fn accept(listening: Listening, open: Arc<OpenConnections>, por
                 pause = REFUSED_PAUSE;
                 count(&counters.accepted);
                 let port = Arc::clone(&port);
+                // Boxed, so that the state of the TLS handshake is freed when the handshake is over.
+                let entering = Box::pin(enter_unless_stopped(raw, client, Arc::clone(&port)));
                 tasks.spawn(async move {
-                    serve(raw, client, &port).await;
+                    let entered = entering.await;
+                    if let Some(entered) = entered {
+                        serve(entered, &port).await;
+                    }
                     drop(permit);
                 });
             }
@@ -103,21 +108,24 @@ impl Throttle {
 
 /// A connection that is ready to be served.
 struct Entered {
-    socket: Socket,
+    socket: Box<Socket>,
     http2: bool,
     arrival: Arrival,
 }
 
-async fn serve(raw: PlainSocket, client: Option<SocketAddr>, port: &Port) {
-    let entered = tokio::select! {
-        entered = enter(raw, client, port) => entered,
-        () = port.stopped() => return,
-    };
-    let Some(Entered { socket, http2, arrival }) = entered else { return };
-    let Some(_counted) = port.service.enter(&arrival) else { return };
-    match http2 {
-        true if port.settings.http2 => http2::serve(socket, port, &arrival).await,
-        false if port.settings.http1 => http1::serve(socket, port, &arrival).await,
+async fn enter_unless_stopped(raw: PlainSocket, client: Option<SocketAddr>, port: Arc<Port>) -> Option<Entered> {
+    tokio::select! {
+        entered = enter(raw, client, &port) => entered,
+        () = port.stopped() => None,
+    }
+}
+
+async fn serve(entered: Entered, port: &Port) {
+    let Some(_counted) = port.service.enter(&entered.arrival) else { return };
+    match entered.http2 {
+        true if port.settings.http2 => http2::serve(entered.socket, port, &entered.arrival).await,
+        // Boxed, or every HTTP/2 connection would have room for this future.
+        false if port.settings.http1 => Box::pin(http1::serve(entered.socket, port, &entered.arrival)).await,
         true | false => {}
     }
 }
@@ -147,12 +155,13 @@ async fn enter(raw: PlainSocket, client: Option<SocketAddr>, port: &Port) -> Opt
         certificate_name,
         certificate_not_before,
         server_name: socket.server_name(),
+        streams: Arc::default(),
     };
     let Ok(http2) = timeout_at(deadline, socket.speaks_http2()).await else {
         count(&port.counters.silent);
         return None;
     };
-    Some(Entered { http2: http2.ok()?, socket, arrival })
+    Some(Entered { http2: http2.ok()?, socket: Box::new(socket), arrival })
 }
 
 /// Tells a client that this port needs TLS. It fails only if the client has gone.

@@ -15,8 +15,8 @@ const GATHERED_BYTES_MAX: usize = 64 << 10;
 /// Longer pieces are written at once and not copied, together with what was collected before. A frame of a long
 /// response has 16 KiB.
 const COPIED_BYTES_MAX: usize = 8 << 10;
-/// An empty buffer with a larger capacity is freed.
-const KEPT_BYTES_MAX: usize = 16 << 10;
+/// An empty buffer with a larger capacity is freed, because most connections are idle most of the time.
+const KEPT_BYTES_MAX: usize = 128;
 
 /// A connection that, after a call of [`Gathered::hold`], collects bytes until [`Gathered::poll_send`]. Clones share
 /// the connection: the library has one, the task that knows when its turn ends has the other.
@@ -31,6 +31,10 @@ struct Held<S> {
     holds: bool,
     /// True if `io` may still hold written bytes back.
     flushes: bool,
+    /// The length of the last batch. The next buffer begins with this capacity, so that it rarely has to grow.
+    last_length: usize,
+    /// True if the library's last write had to wait.
+    is_blocked: bool,
 }
 
 impl<S> Clone for Gathered<S> {
@@ -41,7 +45,9 @@ impl<S> Clone for Gathered<S> {
 
 impl<S> From<S> for Gathered<S> {
     fn from(io: S) -> Gathered<S> {
-        Gathered(Arc::new(Mutex::new(Held { io, bytes: Vec::new(), gone: 0, holds: false, flushes: false })))
+        let held =
+            Held { io, bytes: Vec::new(), gone: 0, holds: false, flushes: false, last_length: 0, is_blocked: false };
+        Gathered(Arc::new(Mutex::new(held)))
     }
 }
 
@@ -58,6 +64,11 @@ impl<S: AsyncWrite + Unpin> Gathered<S> {
 }
 
 impl<S> Gathered<S> {
+    /// True if the library has more to write than the other side accepts.
+    pub(crate) fn is_blocked(&self) -> bool {
+        self.held().is_blocked
+    }
+
     /// Both clones belong to one task, so this never blocks.
     fn held(&self) -> MutexGuard<'_, Held<S>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
@@ -72,6 +83,9 @@ impl<S: AsyncWrite + Unpin> Held<S> {
                 written => self.gone += written,
             }
             self.flushes = true;
+        }
+        if self.gone > 0 {
+            self.last_length = self.gone;
         }
         self.gone = 0;
         self.bytes.clear();
@@ -132,10 +146,17 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Gathered<S> {
         let mut held = self.held();
         let length = slices.iter().map(|slice| slice.len()).sum::<usize>();
         if length > COPIED_BYTES_MAX {
-            return held.poll_write_along(context, slices);
+            let written = held.poll_write_along(context, slices);
+            held.is_blocked = written.is_pending();
+            return written;
         }
-        if held.bytes.len() + length > GATHERED_BYTES_MAX {
-            ready!(held.poll_send(context))?;
+        held.is_blocked = held.bytes.len() + length > GATHERED_BYTES_MAX && held.poll_send(context)?.is_pending();
+        if held.is_blocked {
+            return Poll::Pending;
+        }
+        if held.bytes.is_empty() {
+            let capacity = held.last_length.max(length);
+            held.bytes.reserve(capacity);
         }
         slices.iter().for_each(|slice| held.bytes.extend_from_slice(slice));
         Poll::Ready(Ok(length))

@@ -19,7 +19,7 @@ use crate::service::Arrival;
 const HEAD_BYTES_MAX: usize = 64 * 1024;
 
 /// Serves the connection until it ends. When the server stops, the current request is still answered.
-pub(crate) async fn serve(io: Socket, port: &Port, arrival: &Arrival) {
+pub(crate) async fn serve(io: Box<Socket>, port: &Port, arrival: &Arrival) {
     let service = service_fn(|request: Request<Incoming>| {
         port.service.respond(arrival, request.map(Body::Http1)).map(Ok::<_, Infallible>)
     });

@@ -32,13 +32,23 @@ const FAULTY_STREAMS_MAX: usize = 256;
 /// Calls continue until they are done even if their stream was reset. If there are so many of them in addition to the
 /// allowed open streams, no new call is accepted. The library limits how many requests wait then.
 const LEFT_CALLS_MAX: usize = 1024;
+/// A connection survives this many streams that its memory pool has no room for, so that their calls get an error.
+const UNPAID_STREAMS_MAX: usize = 96;
 /// Time limit for the HTTP/2 handshake.
 const HANDSHAKE: Duration = Duration::from_secs(10);
 
 /// Serves the connection until it ends. When the server stops, open calls are still completed.
-pub(crate) async fn serve(mut io: Socket, port: &Port, arrival: &Arrival) {
+pub(crate) async fn serve(io: Box<Socket>, port: &Port, arrival: &Arrival) {
+    // Boxed, so that an idle connection does not keep room for the handshake.
+    let opened = Box::pin(open(*io, port)).await;
+    if let Some(mut opened) = opened {
+        drive(&mut opened, port, arrival).await;
+    }
+}
+
+async fn open(mut io: Socket, port: &Port) -> Option<Box<Opened>> {
     if !port.service.until_ready().await {
-        return;
+        return None;
     }
     let settings = &port.settings;
     let calls = Arc::new(AtomicUsize::new(0));
@@ -57,9 +67,16 @@ pub(crate) async fn serve(mut io: Socket, port: &Port, arrival: &Arrival) {
         .max_local_error_reset_streams(Some(FAULTY_STREAMS_MAX.max(settings.reset_streams_max)));
     let io = Gathered::from(io);
     let handshake = tokio::time::timeout(HANDSHAKE, builder.handshake::<_, Bytes>(io.clone())).await;
-    let Ok(Ok(connection)) = handshake else { return };
+    let Ok(Ok(connection)) = handshake else { return None };
     io.hold();
-    drive(connection, io, port, &ConnectionActivity { calls, heard }, arrival).await;
+    Some(Box::new(Opened { connection, io, shared: ConnectionActivity { calls, heard } }))
+}
+
+/// A connection after its handshake.
+struct Opened {
+    connection: Connection<Gathered<Socket>, Bytes>,
+    io: Gathered<Socket>,
+    shared: ConnectionActivity,
 }
 
 /// What the connection's task shares with its socket.
@@ -70,13 +87,8 @@ struct ConnectionActivity {
     heard: Arc<AtomicBool>,
 }
 
-async fn drive(
-    mut connection: Connection<Gathered<Socket>, Bytes>,
-    io: Gathered<Socket>,
-    port: &Port,
-    shared: &ConnectionActivity,
-    arrival: &Arrival,
-) {
+async fn drive(opened: &mut Opened, port: &Port, arrival: &Arrival) {
+    let Opened { connection, io, shared } = opened;
     let settings = &port.settings;
     let mut keepalive = connection
         .ping_pong()
@@ -84,8 +96,10 @@ async fn drive(
     let mut stop = std::pin::pin!(port.stopped());
     let mut stopping = false;
     let mut calls = port.service.calls(arrival);
-    let mut others = service::calls(|request, respond| over_http2(&*port.service, arrival, request, respond));
+    let mut others = service::calls(|request, respond| Box::pin(over_http2(&*port.service, arrival, request, respond)));
     let mut open = 0;
+    // Calls that have ended since the socket last accepted everything. Their responses may still wait in the library.
+    let mut unflushed = 0;
     let calls_max = settings.streams_max as usize + LEFT_CALLS_MAX;
     poll_fn(|context| {
         loop {
@@ -121,10 +135,20 @@ async fn drive(
                 return Poll::Ready(());
             }
             let answered = calls.advance(context) + others.advance(context);
+            let streams = open + unflushed;
+            if streams > UNPAID_STREAMS_MAX && arrival.streams.grow(streams - UNPAID_STREAMS_MAX).is_err() {
+                // Refusing more requests would take more memory. Only closing the connection frees any.
+                tracing::info!(streams, "closed a connection whose streams exceed its tenant's memory budget");
+                return Poll::Ready(());
+            }
             open -= answered;
+            unflushed += answered;
             shared.calls.store(open, Relaxed);
             if answered == 0 {
                 let left = io.poll_send(context);
+                if left.is_ready() && !io.is_blocked() {
+                    unflushed = 0;
+                }
                 return if matches!(left, Poll::Ready(Err(_))) { Poll::Ready(()) } else { Poll::Pending };
             }
         }

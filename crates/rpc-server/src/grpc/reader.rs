@@ -11,11 +11,15 @@ use tonic::Status;
 use crate::grpc::budget::{Budget, Charge};
 use crate::grpc::frame::PREFIX;
 use crate::gzip;
+use crate::memory::{self, RequestStream, SpoolError};
 
 static ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
 
 /// Longer messages are counted in the budget. Shorter ones are limited by the number of calls.
 const SMALL_BYTES_MAX: usize = 64 << 10;
+
+/// A message is charged to a pool this many times: for itself, and for what the call makes of it, such as a log entry.
+const COPIES: usize = 2;
 
 /// True if the headers announce that messages may be compressed.
 ///
@@ -79,15 +83,27 @@ pub struct Message {
 
 /// The messages that arrive on a stream. The state is kept between calls, so dropping a future of it loses no message.
 pub struct MessageReader {
-    stream: RecvStream,
+    stream: RequestStream,
     cutter: Cutter,
+    /// If the stream is spooled, the charge for the message that is being put together.
+    assembling: Option<memory::Charge>,
 }
 
 impl MessageReader {
     /// Reads `stream`.
     #[inline]
     pub fn new(stream: RecvStream, reading: Reading) -> MessageReader {
-        MessageReader { stream, cutter: Cutter::new(reading) }
+        MessageReader::of(RequestStream::Direct(stream), reading)
+    }
+
+    /// Reads `stream`. If it is spooled, each message is charged to the same pool until its last slice is dropped.
+    #[inline]
+    pub fn of(stream: RequestStream, reading: Reading) -> MessageReader {
+        let assembling = match &stream {
+            RequestStream::Direct(_) => None,
+            RequestStream::Spooled(spool) => Some(spool.new_charge()),
+        };
+        MessageReader { stream, cutter: Cutter::new(reading), assembling }
     }
 
     /// True if the client compresses, and so also accepts compressed responses.
@@ -98,20 +114,44 @@ impl MessageReader {
 
     /// The next message, or none at the end of the stream.
     pub fn poll_message(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<Message>, Status>> {
+        loop {
+            let mut message = self.cutter.cut()?;
+            if let Some(assembling) = &mut self.assembling {
+                assembling.try_resize(self.cutter.begun.capacity())?;
+                if let Some(message) = &mut message {
+                    let charge = assembling.pool().try_charge(COPIES * message.bytes.len())?;
+                    message.bytes = charge.hold(std::mem::take(&mut message.bytes));
+                }
+            }
+            if message.is_some() {
+                return Poll::Ready(Ok(message));
+            }
+            match ready!(self.poll_data(context))? {
+                Some(data) => self.cutter.unread = data,
+                None => return Poll::Ready(self.cutter.end().map(|()| None)),
+            }
+        }
+    }
+
+    fn poll_data(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<Bytes>, Status>> {
         let explain = self.cutter.reading.explain;
         let broken = |error| explain(ReadError::Broken(error));
-        loop {
-            if let Some(message) = self.cutter.cut()? {
-                return Poll::Ready(Ok(Some(message)));
+        Poll::Ready(match &mut self.stream {
+            RequestStream::Direct(stream) => {
+                let Some(data) = ready!(stream.poll_data(context)) else { return Poll::Ready(Ok(None)) };
+                let data = data.map_err(broken)?;
+                // Reading opens the flow-control window again, so the bytes in flight are limited by the size of a
+                // message.
+                stream.flow_control().release_capacity(data.len()).map_err(broken)?;
+                Ok(Some(data))
             }
-            let Some(data) = ready!(self.stream.poll_data(context)) else {
-                return Poll::Ready(self.cutter.end().map(|()| None));
-            };
-            let data = data.map_err(broken)?;
-            // Reading opens the flow-control window again, so the bytes in flight are limited by the size of a message.
-            self.stream.flow_control().release_capacity(data.len()).map_err(broken)?;
-            self.cutter.unread = data;
-        }
+            RequestStream::Spooled(spool) => {
+                ready!(spool.poll_data(context)).transpose().map_err(|error| match error {
+                    SpoolError::Broken(error) => broken(error),
+                    SpoolError::Refused(status) => status,
+                })
+            }
+        })
     }
 
     /// As [`MessageReader::poll_message`].
@@ -127,12 +167,18 @@ impl MessageReader {
     /// True if the other side has ended the stream, and all its frames were taken.
     #[inline]
     pub fn is_end_stream(&self) -> bool {
-        self.stream.is_end_stream()
+        match &self.stream {
+            RequestStream::Direct(stream) => stream.is_end_stream(),
+            RequestStream::Spooled(spool) => spool.is_end_stream(),
+        }
     }
 
     /// The headers after the last message.
     pub async fn trailers(&mut self) -> Option<HeaderMap> {
-        self.stream.trailers().await.ok().flatten()
+        match &mut self.stream {
+            RequestStream::Direct(stream) => stream.trailers().await.ok().flatten(),
+            RequestStream::Spooled(_) => None, // only responses have trailers
+        }
     }
 }
 

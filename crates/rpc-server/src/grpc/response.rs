@@ -1,6 +1,7 @@
 //! Responses: headers, messages, and the status in the trailers.
 
 use std::future::poll_fn;
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 
 use bytes::Bytes;
@@ -10,10 +11,13 @@ use http::{HeaderMap, HeaderValue, Response, header};
 use tonic::{Code, Status};
 
 use super::frame::too_long;
+use crate::memory::Pool;
 
 /// The content type of requests and responses.
 pub const CONTENT_TYPE: HeaderValue = HeaderValue::from_static("application/grpc");
 const STATUS: &str = "grpc-status";
+/// What a piece of a response takes while it waits, in addition to its bytes.
+const PIECE_BYTES: usize = 512;
 
 /// Sends the response to a unary call, and returns the status code that the client receives. If the client is gone,
 /// that is no error. `gzip` means that the message is compressed.
@@ -62,6 +66,8 @@ pub struct ResponseStream {
     announced: usize,
     /// Bytes of that message that were not sent yet.
     missing: usize,
+    /// Pays for the pieces until the connection has written them.
+    pool: Option<Arc<Pool>>,
 }
 
 /// The client has reset the stream, or its connection has ended.
@@ -88,6 +94,11 @@ impl ResponseStream {
         Ok(ResponseStream::from(stream))
     }
 
+    /// From now on, charges each piece to a pool, and is not [ready](ResponseStream::ready) while that is overdrawn.
+    pub fn charge_to(&mut self, pool: &Arc<Pool>) {
+        self.pool = Some(Arc::clone(pool));
+    }
+
     /// Announces a message of `bytes` bytes, including its prefix, that is sent in pieces.
     #[inline]
     pub fn announce(&mut self, bytes: usize) {
@@ -98,7 +109,11 @@ impl ResponseStream {
     /// piece.
     pub async fn ready(&mut self) -> Result<(), Gone> {
         self.forget_waker();
-        poll_fn(|context| self.poll_ready(context)).await
+        poll_fn(|context| self.poll_ready(context)).await?;
+        if let Some(pool) = &self.pool {
+            pool.until_open().await;
+        }
+        Ok(())
     }
 
     /// Ready when the client takes more than has been sent.
@@ -116,6 +131,10 @@ impl ResponseStream {
     pub fn send(&mut self, messages: Bytes) -> Result<(), Gone> {
         self.forget_waker();
         self.missing = self.missing.saturating_sub(messages.len());
+        let messages = match &self.pool {
+            Some(pool) => pool.overdraw(messages.len() + PIECE_BYTES).hold(messages),
+            None => messages,
+        };
         self.stream.send_data(messages, false).map_err(|_| Gone)
     }
 
@@ -160,7 +179,7 @@ impl ResponseStream {
 
 impl From<SendStream<Bytes>> for ResponseStream {
     fn from(stream: SendStream<Bytes>) -> ResponseStream {
-        ResponseStream { stream, announced: 0, missing: 0 }
+        ResponseStream { stream, announced: 0, missing: 0, pool: None }
     }
 }
 

@@ -15,6 +15,7 @@ use tonic::Status;
 use crate::access::{self, NeedsPermission, NoRequest};
 use crate::errors;
 use crate::grpc;
+use crate::memory::footprint::{self, Extent};
 use crate::methods::Method;
 use crate::services::long_range::{LongRange, Ranged};
 use crate::services::{
@@ -27,6 +28,11 @@ const DECODED_AT_ONCE_MAX: usize = 64 * 1024;
 
 /// An encoding of messages.
 pub(crate) trait Codec {
+    /// How many times its size the data of a response takes, as a result and in this encoding.
+    const COPIES: usize;
+
+    /// At least the number of comparisons and operations in an encoded transaction.
+    fn txn_parts(bytes: &[u8]) -> usize;
     /// Decodes a request.
     fn decode<T: Message + Default + DeserializeOwned>(bytes: Bytes) -> Result<T, Status>;
     /// Encodes a response.
@@ -41,6 +47,12 @@ pub(crate) trait Codec {
 pub(crate) struct Binary;
 
 impl Codec for Binary {
+    const COPIES: usize = 2;
+
+    fn txn_parts(bytes: &[u8]) -> usize {
+        footprint::txn_parts(bytes)
+    }
+
     fn decode<T: Message + Default + DeserializeOwned>(bytes: Bytes) -> Result<T, Status> {
         grpc::decode(bytes)
     }
@@ -62,17 +74,23 @@ pub(crate) enum UnaryResponse {
     Long(Box<LongRange>),
 }
 
-/// Decodes a request, checks the permissions, calls the service and encodes its response.
+/// Decodes a request, checks the permissions, reserves memory, calls the service and encodes its response. The optional
+/// last argument finds the extent of the response in the request.
 macro_rules! respond {
-    ($codec:ty, $server:expr, $method:expr, $body:expr, $service:path) => {{
+    ($codec:ty, $server:expr, $method:expr, $body:expr, $service:path) => {
+        respond!($codec, $server, $method, $body, $service, |_| footprint::of_method($method))
+    };
+    ($codec:ty, $server:expr, $method:expr, $body:expr, $service:path, $extent:expr) => {{
         let request = <$codec>::decode($body)?;
         let pass = access::admit($server, $method, &request).await?;
         let reads = NeedsPermission::only_reads(&request);
+        let extent = extent_for($server, &request, $extent);
+        let reservation = $server.reserve(extent, <$codec>::COPIES).await?;
         let response = $service(pass.server($server), request).await.map_err(|status| pass.refusal($server, status))?;
         if reads {
             pass.confirm($server)?;
         }
-        <$codec>::encode(&response)
+        $server.settle(reservation, <$codec>::encode(&response)?)
     }};
 }
 
@@ -80,8 +98,15 @@ macro_rules! respond {
 macro_rules! respond_plain {
     ($codec:ty, $server:expr, $method:expr, $service:path) => {{
         let pass = access::admit($server, $method, &NoRequest).await?;
-        <$codec>::encode(&$service(pass.server($server)).await?)
+        let reservation = $server.reserve(footprint::of_method($method), <$codec>::COPIES).await?;
+        let response = $service(pass.server($server)).await?;
+        $server.settle(reservation, <$codec>::encode(&response)?)
     }};
+}
+
+/// The default tenant has no budget, so its requests are not examined.
+fn extent_for<R>(server: &Server, request: &R, extent: impl FnOnce(&R) -> Extent) -> Extent {
+    if server.tenant.is_some() { extent(request) } else { Extent::default() }
 }
 
 /// Serves a unary call. The most frequent methods are handled here; the others are boxed to keep the future small.
@@ -101,9 +126,15 @@ pub(crate) async fn unary<C: Codec>(
 
 async fn short<C: Codec>(server: &Arc<Server>, method: Method, body: Bytes) -> Result<Bytes, Status> {
     match method {
-        Method::Put => respond!(C, server, method, body, put::put),
-        Method::Txn => respond!(C, server, method, body, txn::txn),
-        Method::DeleteRange => respond!(C, server, method, body, delete_range::delete_range),
+        Method::Put => respond!(C, server, method, body, put::put, footprint::of_put),
+        Method::Txn => {
+            let mut decoded = server.request_memory();
+            if server.tenant.is_some() {
+                decoded.resize(C::txn_parts(&body) * footprint::TXN_PART_BYTES)?;
+            }
+            respond!(C, server, method, body, txn::txn, footprint::of_txn)
+        }
+        Method::DeleteRange => respond!(C, server, method, body, delete_range::delete_range, footprint::of_delete),
         Method::LeaseGrant => respond!(C, server, method, body, lease::grant),
         Method::LeaseRevoke => respond!(C, server, method, body, lease::revoke),
         _ => Box::pin(rare::<C>(server, method, body)).await,
@@ -118,18 +149,24 @@ async fn ranged<C: Codec>(server: &Arc<Server>, body: Bytes) -> Result<UnaryResp
     // Even a range with a small limit may count or skip any number of keys, which must not delay other tenants.
     let is_tenants_list = server.tenant.is_some() && !request.range_end.is_empty();
     if !is_tenants_list && !range::is_long(&request) {
+        let reservation = server.reserve(Extent::VALUE, C::COPIES).await?;
         let response = range::range(pass.server(server), request).await?;
         pass.confirm(server)?;
-        return C::encode_range(response).map(UnaryResponse::Whole);
+        return server.settle(reservation, C::encode_range(response)?).map(UnaryResponse::Whole);
     }
     server.begin_bulk().await?;
+    let extent = if range::is_in_key_order(&request) { Extent::LIST } else { Extent::RANGE };
+    let reservation = server.reserve(extent, C::COPIES).await?;
     let asked = Arc::clone(server);
     let task = server.spawn(async move {
         let ranged = range::long(pass.server(&asked), request).await?;
         pass.confirm(&asked)?;
         match ranged {
-            Ranged::Whole(response) => C::encode_range(response).map(UnaryResponse::Whole),
-            Ranged::Long(response) => Ok(UnaryResponse::Long(response)),
+            Ranged::Whole(response) => asked.settle(reservation, C::encode_range(response)?).map(UnaryResponse::Whole),
+            Ranged::Long(mut response) => {
+                response.reservation = reservation;
+                Ok(UnaryResponse::Long(response))
+            }
         }
     });
     let _abort = AbortOnDrop(task.abort_handle());
@@ -152,7 +189,7 @@ async fn rare<C: Codec>(server: &Arc<Server>, method: Method, body: Bytes) -> Re
     }
     match method {
         Method::Compact => respond!(C, server, method, body, compact::compact),
-        Method::LeaseTimeToLive => respond!(C, server, method, body, lease::time_to_live),
+        Method::LeaseTimeToLive => respond!(C, server, method, body, lease::time_to_live, footprint::of_time_to_live),
         Method::LeaseLeases => respond!(C, server, method, body, lease::leases),
         Method::MemberList => respond!(C, server, method, body, cluster::member_list),
         Method::MemberAdd => respond!(C, server, method, body, cluster::member_add),

@@ -1,6 +1,7 @@
 //! One gRPC call, from its headers to its status.
 
 pub(crate) mod dispatch;
+mod streaming;
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -8,10 +9,11 @@ use std::time::Instant;
 
 use crate::services::txn::only_reads;
 use bytes::Bytes;
-use h2::RecvStream;
+use futures_util::future::BoxFuture;
 use h2::server::SendResponse;
 use http::Request;
 use kontiki_rpc_server::grpc::Unsent;
+use kontiki_rpc_server::memory::{RequestStream, keep_with};
 use tonic::{Code, Status};
 
 use self::dispatch::{Binary, UnaryResponse};
@@ -21,7 +23,6 @@ use crate::methods::{Kind, Method, MethodInfo};
 use crate::metrics;
 use crate::services::exchange::only_message;
 use crate::services::long_range::LongRange;
-use crate::services::{election, health, lease_keep_alive, range_stream, snapshot, watch};
 use crate::shared::{Server, Terms};
 
 /// Responses up to this size are compressed by the connection's own task.
@@ -30,21 +31,34 @@ const COMPRESSED_AT_ONCE_MAX: usize = 64 * 1024;
 /// About what a long response leaves in its connection while the client does not read.
 const LONG_ROOM_BYTES: usize = 256 * 1024;
 
-/// Serves a gRPC call. The futures of unary calls stay small; those of rare and long-lived calls are boxed.
+/// Paths are cut to this many characters in messages.
+const SHOWN_PATH_MAX: usize = 256;
+
+/// What is left to do of a call. A long-lived call continues in a new future, so that the first one can be freed.
+pub(crate) type Rest = Option<BoxFuture<'static, ()>>;
+
+/// Serves a unary call, or opens a stream.
 pub(crate) async fn serve(
     server: &Arc<Server>,
     unsent: Unsent,
-    request: Request<RecvStream>,
+    request: Request<RequestStream>,
     respond: SendResponse<Bytes>,
-) {
+) -> Rest {
     // The path is compared as it is, including a query, and is not decoded.
     let path = request.uri().path_and_query().map_or("", |path| path.as_str());
-    let Some(info) = Method::at_path(path) else { return grpc::refuse(respond, &unknown(path)) };
+    let Some(info) = Method::at_path(path) else {
+        grpc::refuse(respond, &unknown(path));
+        return None;
+    };
     let span = server.settings.traces.as_ref().and_then(|traces| traces.begin(info.path, request.headers()));
+    if info.kind != Kind::Unary {
+        return streaming::open(server, info, span, request, respond);
+    }
     let code = call(server, &unsent, info, request, respond).await;
     if let Some(span) = span {
         span.end(code);
     }
+    None
 }
 
 /// Serves the call and counts it. Returns the status code of the response.
@@ -52,7 +66,7 @@ async fn call(
     server: &Arc<Server>,
     unsent: &Unsent,
     info: &'static MethodInfo,
-    request: Request<RecvStream>,
+    request: Request<RequestStream>,
     respond: SendResponse<Bytes>,
 ) -> Code {
     let began = server.metrics.extensive().then(Instant::now);
@@ -66,7 +80,7 @@ async fn handle(
     server: &Arc<Server>,
     unsent: &Unsent,
     info: &'static MethodInfo,
-    request: Request<RecvStream>,
+    request: Request<RequestStream>,
     respond: SendResponse<Bytes>,
 ) -> Code {
     let admitted = Metadata::read(request.headers())
@@ -79,23 +93,17 @@ async fn handle(
         }
     };
     let called;
-    // A stream may still be open when authentication is switched on.
-    let server = if server.store.auth_enabled() || info.kind != Kind::Unary {
+    let server = if server.store.auth_enabled() {
         called = server.called(access::caller(&request));
         &called
     } else {
         server
     };
     let requests = grpc::requests(request.into_body(), server.settings.message_bytes_max(), gzip);
-    match info.kind {
-        Kind::Unary if info.method.waits() => {
-            Box::pin(unary_waiting(server, info.method, &terms, requests, respond)).await
-        }
-        Kind::Unary => unary(server, unsent, info.method, &terms, requests, respond).await,
-        Kind::ServerStream | Kind::BidiStream => {
-            Box::pin(streaming(server, info.method, &terms, requests, respond)).await
-        }
+    if info.method.waits() {
+        return Box::pin(unary_waiting(server, info.method, &terms, requests, respond)).await;
     }
+    unary(server, unsent, info.method, &terms, requests, respond).await
 }
 
 const RESPONSE_DROPPED: &str = "kontiki: the request was executed, but its response was dropped because the client is \
@@ -133,14 +141,14 @@ async fn unary(
         }
     };
     let result = match within(terms.timeout, work).await {
-        Ok((UnaryResponse::Whole(message), room)) => Ok(room.hold(message)),
+        Ok((UnaryResponse::Whole(message), room)) => Ok(server.keep_stream(room.hold(message))),
         Ok((UnaryResponse::Long(answer), _room)) => {
             return Box::pin(send_long(server, method, began, terms, *answer, respond)).await;
         }
         Err(status) => Err(status),
     };
     let code = if requests.is_gzip() {
-        Box::pin(send_compressed(counters, respond, result)).await
+        Box::pin(send_compressed(server, counters, respond, result)).await
     } else {
         send_response(counters, respond, result, false)
     };
@@ -151,16 +159,23 @@ async fn unary(
 /// Compresses a response and sends it. Large ones are compressed on their own task, so that the connection's other
 /// calls are not delayed.
 async fn send_compressed(
+    server: &Server,
     counters: &metrics::Call,
     respond: SendResponse<Bytes>,
     result: Result<Bytes, Status>,
 ) -> Code {
+    // A tenant's charges belong to the original, so that is kept.
+    let original = server.memory().and(result.as_ref().ok()).cloned();
     let result = match result {
         Ok(message) if message.len() > COMPRESSED_AT_ONCE_MAX => {
             let packing = tokio::spawn(async move { grpc::pack(message) });
             packing.await.map_err(|_| Status::internal("internal error while compressing the response"))
         }
         result => result.map(grpc::pack),
+    };
+    let result = match original {
+        Some(original) => result.map(|packed| keep_with(server.charge_sent(packed), original)),
+        None => result,
     };
     send_response(counters, respond, result, true)
 }
@@ -191,6 +206,9 @@ async fn send_long(
 ) -> Code {
     let counters = server.metrics.call(method);
     let Ok(mut responses) = ResponseStream::open(respond) else { return Code::Cancelled };
+    if let Some(memory) = server.memory() {
+        responses.charge_to(&memory.responses);
+    }
     let (asked, timeout) = (Arc::clone(server), terms.timeout.map(|timeout| timeout.saturating_sub(began.elapsed())));
     let sending = server.spawn(async move {
         let result = within(timeout, answer.send(&asked, &mut responses)).await;
@@ -218,7 +236,7 @@ async fn unary_waiting(
     let work = async {
         let message = only_message(counters, &mut requests).await?;
         match dispatch::unary::<Binary>(server, method, message).await? {
-            UnaryResponse::Whole(message) => Ok(message),
+            UnaryResponse::Whole(message) => Ok(server.keep_stream(message)),
             UnaryResponse::Long(_) => unreachable!("{method:?} is no range"),
         }
     };
@@ -228,61 +246,15 @@ async fn unary_waiting(
         _ = poll_fn(|context| respond.poll_reset(context)) => Err(Status::cancelled("context canceled")),
     };
     if requests.is_gzip() {
-        send_compressed(counters, respond, result).await
+        send_compressed(server, counters, respond, result).await
     } else {
         send_response(counters, respond, result, false)
     }
 }
 
-async fn streaming(
-    server: &Arc<Server>,
-    method: Method,
-    terms: &Terms,
-    mut requests: MessageReader,
-    respond: SendResponse<Bytes>,
-) -> Code {
-    let counters = server.metrics.call(method);
-    let headers =
-        if method == Method::Snapshot { crate::services::snapshot::headers(server) } else { Default::default() };
-    let Ok(mut responses) = ResponseStream::open_with(respond, headers) else { return Code::Cancelled };
-    let work = async {
-        tokio::select! {
-            biased;
-            status = server.leaderless(), if terms.needs_leader => Err(status),
-            status = server.stopped() => Err(status),
-            result = stream(server, method, counters, &mut requests, &mut responses) => result,
-        }
-    };
-    let result = within(terms.timeout, work).await;
-    let code = result.as_ref().map_or_else(Status::code, |()| Code::Ok);
-    responses.finish(result);
-    code
-}
-
-async fn stream(
-    server: &Arc<Server>,
-    method: Method,
-    counters: &metrics::Call,
-    requests: &mut MessageReader,
-    responses: &mut ResponseStream,
-) -> Result<(), Status> {
-    access::enter(server, method).await?;
-    if matches!(method, Method::RangeStream | Method::Snapshot) {
-        server.begin_bulk().await?;
-    }
-    match method {
-        Method::Watch => watch::serve(server, counters, requests, responses).await,
-        Method::LeaseKeepAlive => lease_keep_alive::serve(server, counters, requests, responses).await,
-        Method::RangeStream => range_stream::serve(server, counters, requests, responses).await,
-        Method::HealthWatch => health::serve(counters, requests, responses).await,
-        Method::Snapshot => snapshot::serve(server, counters, requests, responses).await,
-        Method::Observe => election::observe(server, counters, requests, responses).await,
-        _ => unreachable!("{method:?} is unary"),
-    }
-}
-
 /// The status for an unknown path. Clients compare its text when they check whether the server has a feature.
 fn unknown(path: &str) -> Status {
+    let path = path.char_indices().nth(SHOWN_PATH_MAX).map_or(path, |(end, _)| &path[..end]);
     match path.strip_prefix('/').and_then(|names| names.rsplit_once('/')) {
         None => Status::unimplemented(format!("malformed method name: {path:?}")),
         Some((service, method)) => {

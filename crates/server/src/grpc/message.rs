@@ -1,8 +1,8 @@
 //! Encodes and decodes messages, with the errors of gRPC for Go, which etcd's clients know.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use h2::RecvStream;
 use kontiki_rpc_server::grpc::{MessageReader, PREFIX, ReadError, Reading, prefix};
+use kontiki_rpc_server::memory::RequestStream;
 use prost::Message;
 use tonic::Status;
 
@@ -37,8 +37,8 @@ pub(crate) fn decode<T: Message + Default>(bytes: Bytes) -> Result<T, Status> {
 }
 
 /// Reads the requests of a call. They may have up to `bytes_max` bytes. `gzip` allows compressed ones.
-pub(crate) fn requests(stream: RecvStream, bytes_max: usize, gzip: bool) -> MessageReader {
-    MessageReader::new(stream, Reading { bytes_max, gzip, budget: None, explain })
+pub(crate) fn requests(stream: RequestStream, bytes_max: usize, gzip: bool) -> MessageReader {
+    MessageReader::of(stream, Reading { bytes_max, gzip, budget: None, explain })
 }
 
 fn explain(error: ReadError) -> Status {

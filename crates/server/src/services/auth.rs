@@ -49,6 +49,7 @@ pub(crate) async fn user_add(
     server: &Server,
     request: rpc::AuthUserAddRequest,
 ) -> Result<rpc::AuthUserAddResponse, Status> {
+    server.check_auth_limit()?;
     let without = request.options.is_some_and(|options| options.no_password);
     let password = (!without).then_some(request.password);
     let add = ChangeAuth::UserAdd { name: request.name, password };
@@ -100,6 +101,7 @@ pub(crate) async fn user_grant_role(
     server: &Server,
     request: rpc::AuthUserGrantRoleRequest,
 ) -> Result<rpc::AuthUserGrantRoleResponse, Status> {
+    server.check_auth_limit()?;
     let header = change(server, AuthCommand::UserGrantRole { user: request.user, role: request.role }).await?;
     Ok(rpc::AuthUserGrantRoleResponse { header })
 }
@@ -118,6 +120,7 @@ pub(crate) async fn role_add(
     server: &Server,
     request: rpc::AuthRoleAddRequest,
 ) -> Result<rpc::AuthRoleAddResponse, Status> {
+    server.check_auth_limit()?;
     Ok(rpc::AuthRoleAddResponse { header: change(server, AuthCommand::RoleAdd { name: request.name }).await? })
 }
 
@@ -159,6 +162,7 @@ pub(crate) async fn role_grant_permission(
     server: &Server,
     request: rpc::AuthRoleGrantPermissionRequest,
 ) -> Result<rpc::AuthRoleGrantPermissionResponse, Status> {
+    server.check_auth_limit()?;
     let given = request.perm.ok_or(OperationError::PermissionNotGiven).and_then(from_wire);
     let permission = given.map_err(errors::operation)?;
     let header = change(server, AuthCommand::RoleGrantPermission { role: request.name, permission }).await?;

@@ -1,5 +1,6 @@
 //! `Election`: the first client in the queue is the leader, and its key holds the value that it proclaims.
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -12,9 +13,9 @@ use kontiki_store::{WatchCreate, WatchKind, WatchStream};
 use tonic::Status;
 
 use crate::access;
-use crate::grpc::{MessageReader, ResponseStream};
+use crate::grpc::{self, MessageReader, ResponseStream};
 use crate::methods::Method;
-use crate::services::exchange::{only_request, send};
+use crate::services::exchange::only_request;
 use crate::services::queue::{self, QueueEntry};
 use crate::shared::Server;
 use crate::{convert, metrics, queue_keys};
@@ -81,11 +82,16 @@ pub(crate) async fn observe(
     access::admit(server, Method::Observe, &request).await?;
     let mut observer = Observer::new(server, &request.name);
     loop {
-        let response = tokio::select! {
-            response = observer.next() => response?,
+        responses.ready().await?;
+        let changes = tokio::select! {
+            changes = observer.next() => changes?,
             gone = responses.gone() => return Err(gone.into()),
         };
-        send(counters, responses, &response).await?;
+        for change in changes {
+            let message = grpc::encode(&change)?;
+            counters.sent(1, message.len());
+            responses.send(message)?;
+        }
     }
 }
 
@@ -95,19 +101,24 @@ pub(crate) struct Observer<'f> {
     prefix: Bytes,
     /// Watches the leader's key, or the whole queue if there is no leader.
     watch: Option<WatchStream>,
-    ready: std::collections::VecDeque<LeaderResponse>,
+    ready: Vec<LeaderResponse>,
 }
 
 impl<'f> Observer<'f> {
     pub(crate) fn new(server: &'f Server, name: &[u8]) -> Observer<'f> {
-        Observer { server, prefix: queue_keys::prefix(name), watch: None, ready: std::collections::VecDeque::new() }
+        Observer { server, prefix: queue_keys::prefix(name), watch: None, ready: Vec::new() }
     }
 
-    /// The next leader, or the next value of the current one.
-    pub(crate) async fn next(&mut self) -> Result<LeaderResponse, Status> {
+    /// The next leader, or the next values of the current one. The caller charges them to the tenant at once.
+    pub(crate) async fn next(&mut self) -> Result<Vec<LeaderResponse>, Status> {
+        let server = self.server;
+        server.gated(pin!(self.changes())).await
+    }
+
+    async fn changes(&mut self) -> Result<Vec<LeaderResponse>, Status> {
         loop {
-            if let Some(response) = self.ready.pop_front() {
-                return Ok(response);
+            if !self.ready.is_empty() {
+                return Ok(std::mem::take(&mut self.ready));
             }
             match &mut self.watch {
                 None => self.look().await?,
@@ -127,7 +138,7 @@ impl<'f> Observer<'f> {
             Some(kv) => {
                 let range = KeyRange { key: kv.key.clone(), range_end: Bytes::new() };
                 let header = Some(self.server.header(revision));
-                self.ready.push_back(LeaderResponse { header, kv: Some(convert::key_value(kv)) });
+                self.ready.push(LeaderResponse { header, kv: Some(convert::key_value(kv)) });
                 range
             }
         };
@@ -151,7 +162,7 @@ impl<'f> Observer<'f> {
                         return;
                     }
                     let header = Some(self.server.header(event.kv.mod_revision));
-                    self.ready.push_back(LeaderResponse { header, kv: Some(convert::key_value(event.kv.clone())) });
+                    self.ready.push(LeaderResponse { header, kv: Some(convert::key_value(event.kv.clone())) });
                 }
             }
         }

@@ -10,6 +10,7 @@ use crate::shared::Server;
 
 /// Creates a lease. The response shows its actual ID and time to live.
 pub(crate) async fn grant(server: &Server, request: rpc::LeaseGrantRequest) -> Result<rpc::LeaseGrantResponse, Status> {
+    server.check_lease_limit().await?;
     let applied = server.store.lease_grant(request.id, request.ttl).await.map_err(errors::store)?;
     let header = Some(server.header_at(applied.revision, applied.term));
     match applied.reply {

@@ -16,6 +16,8 @@ use crate::shared::Server;
 
 /// Largest number of requests of one stream that wait for their responses.
 const WAITING_MAX: usize = 4_096;
+/// The memory that each of them takes.
+const RENEWAL_BYTES: usize = 1 << 10;
 
 /// Serves requests until the client ends the stream.
 pub(crate) async fn serve(
@@ -26,13 +28,16 @@ pub(crate) async fn serve(
 ) -> Result<(), Status> {
     let mut waiting = FuturesOrdered::new();
     let mut open = true;
+    let mut held = server.request_memory();
     while open || !waiting.is_empty() {
+        // A stream without waiting renewals always has room for one.
+        let has_room = waiting.len() < WAITING_MAX && held.resize(waiting.len() * RENEWAL_BYTES).is_ok();
         tokio::select! {
             biased;
             Some(response) = waiting.next(), if !waiting.is_empty() => {
                 send(counters, responses, &response?).await?;
             }
-            message = requests.next_bytes(), if open && waiting.len() < WAITING_MAX => match message? {
+            message = requests.next_bytes(), if open && has_room => match message? {
                 Some(message) => {
                     counters.received(message.len());
                     waiting.push_back(keep_alive(server, grpc::decode(message)?));

@@ -18,6 +18,7 @@ use tonic::Status;
 use crate::grpc::{self, ResponseStream};
 use crate::services::pair_wire::{HEADER, KVS, Pair, field_len, open};
 use crate::shared::Server;
+use crate::shared::memory::Held;
 use crate::shared::turns::Turn;
 
 /// Memory that a response needs at most, in MiB.
@@ -51,6 +52,8 @@ pub(crate) struct LongRange {
     header: ResponseHeader,
     /// Pairs that were read but not sent yet.
     begun: Vec<KeyValue>,
+    /// A tenant's memory for the pieces that are being read.
+    pub reservation: Held,
 }
 
 /// Reads a range in the order of its keys: all of it, or only the beginning if it is long.
@@ -68,7 +71,7 @@ pub(crate) async fn begin(server: &Server, request: RangeRequest) -> Result<Rang
         }
         let mut turn = waited.take().unwrap_or_else(|| server.turns.try_begin(WEIGHT));
         if turn.has_come() {
-            return Ok(Ranged::Long(Box::new(LongRange { pages, turn, header, begun })));
+            return Ok(Ranged::Long(Box::new(LongRange { pages, turn, header, begun, reservation: Held::default() })));
         }
         // Release everything while waiting. What is read afterwards is at least as new.
         drop((pages, begun));
@@ -162,7 +165,8 @@ impl LongRange {
             sent += buffer.len();
             let (turn, pages) = (&mut self.turn, &mut self.pages);
             let room = turn.room(pieces.reserve(), || pages.release()).await;
-            room.map_err(|_| Status::cancelled("context canceled"))?.send(Ok(std::mem::take(&mut buffer).into()));
+            let room = room.map_err(|_| Status::cancelled("context canceled"))?;
+            room.send(Ok(server.charge_sent(std::mem::take(&mut buffer).into())));
             if ends {
                 return Ok(sent);
             }
@@ -238,7 +242,8 @@ mod tests {
             let (mut pages, mut begun) = (kv.reader().pages(request).unwrap(), Vec::new());
             assert!(pages.page(usize::MAX, WHOLE_BYTES, |found| begun.push(key_value(found))).unwrap());
             let turn = Turns::default().try_begin(WEIGHT);
-            let mut long = LongRange { pages, turn, header: ResponseHeader::default(), begun };
+            let mut long =
+                LongRange { pages, turn, header: ResponseHeader::default(), begun, reservation: Held::default() };
             let tail = long.measure().await.unwrap();
             assert_eq!(tail.goes_on, goes_on, "{limit}");
             assert_eq!((tail.rest.more, tail.rest.count), (whole.more, 200));

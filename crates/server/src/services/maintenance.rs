@@ -90,6 +90,9 @@ pub(crate) async fn alarm(server: &Server, request: rpc::AlarmRequest) -> Result
     let Some(alarm) = wanted else {
         return Ok(response(server.current_header(), std::iter::empty())); // no alarm given, so nothing changes
     };
+    if raise {
+        server.check_alarm_limit()?;
+    }
     let applied = propose(server, Command::Alarm { raise, member: request.member_id, alarm }).await?;
     let header = server.header_at(applied.revision, applied.term);
     match applied.reply {

@@ -13,6 +13,7 @@ use kontiki_store::{WatchCreate, WatchKind, WatchResponse};
 use tonic::Status;
 
 use crate::errors;
+use crate::memory::footprint::Extent;
 use crate::queue_keys;
 use crate::services::propose::{mismatch, propose};
 use crate::shared::Server;
@@ -53,6 +54,7 @@ impl QueueEntry {
             success: vec![RequestOp::Put(put)],
             failure: vec![RequestOp::Range(one(key.clone()))],
         };
+        let _reservation = server.reserve(Extent::VALUE, 1).await?; // for the former value
         let (reply, revision) = transact(server, request).await?;
         if reply.succeeded {
             return Ok((place(revision), None));
@@ -146,6 +148,7 @@ fn created_at(key: Bytes, revision: i64) -> Compare {
 }
 
 async fn granted(server: &Server) -> Result<i64, Status> {
+    server.check_lease_limit().await?;
     match server.store.lease_grant(0, LEASE_TTL).await.map_err(errors::store)?.reply {
         Reply::LeaseGrant { id, .. } => Ok(id),
         other => mismatch(&other),

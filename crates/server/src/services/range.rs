@@ -8,6 +8,7 @@ use tonic::Status;
 
 use crate::services::long_range::{self, Ranged};
 use crate::shared::Server;
+use crate::shared::memory::too_large;
 use crate::traffic::Usage;
 use crate::{convert, errors};
 
@@ -56,12 +57,17 @@ async fn read(server: &Server, request: kontiki_kv::RangeRequest) -> Result<Rang
 pub(crate) async fn sorted(server: &Server, request: kontiki_kv::RangeRequest) -> Result<rpc::RangeResponse, Status> {
     let turn = if (1..=SORTED_MAX).contains(&request.limit) { None } else { server.turns.sort().await };
     let reader = server.store.reader();
-    let (result, revision) = server
+    let bytes_max = server.result_bytes_max();
+    let read = server
         .apart(move || {
             let _turn = turn; // lasts until the sort ends, even if the client does not wait for it
-            reader.range(&request)
+            match bytes_max {
+                None => reader.range(&request).map(Some),
+                Some(bytes_max) => reader.range_within(&request, bytes_max),
+            }
         })
         .await?;
+    let (result, revision) = read.ok_or_else(|| too_large(bytes_max.unwrap_or_default()))?;
     Ok(convert::range_response(server.header(revision), result))
 }
 
@@ -89,13 +95,17 @@ pub(crate) fn is_long(request: &rpc::RangeRequest) -> bool {
     keys_max(request) > SHORT
 }
 
+/// True if a range needs no sorting, and so can be read in pieces.
+pub(crate) fn is_in_key_order(request: &rpc::RangeRequest) -> bool {
+    request.sort_target == rpc::range_request::SortTarget::Key as i32
+        && request.sort_order != rpc::range_request::SortOrder::Descend as i32
+}
+
 /// The largest number of keys that a range reads. To sort by anything but the key it must read all, whatever the limit.
 pub(crate) fn keys_max(request: &rpc::RangeRequest) -> i64 {
-    let by_key = request.sort_target == rpc::range_request::SortTarget::Key as i32
-        && request.sort_order != rpc::range_request::SortOrder::Descend as i32;
     match request.limit {
         _ if request.range_end.is_empty() => 1,
-        1.. if by_key => request.limit,
+        1.. if is_in_key_order(request) => request.limit,
         _ => i64::MAX,
     }
 }

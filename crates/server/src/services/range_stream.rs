@@ -16,6 +16,7 @@ use tonic::Status;
 
 use crate::access;
 use crate::grpc::{self, MessageReader, ResponseStream};
+use crate::memory::footprint::Extent;
 use crate::methods::Method;
 use crate::services::exchange::only_request;
 use crate::services::pair_wire::{Pair, open};
@@ -44,6 +45,8 @@ pub(crate) async fn serve(
     let request: rpc::RangeRequest = only_request(counters, requests).await?;
     refuse_unsupported(&request)?;
     let pass = access::admit(server, Method::RangeStream, &request).await?;
+    let extent = if range::is_in_key_order(&request) { Extent::CHUNKS } else { Extent::RANGE };
+    let _reservation = server.reserve(extent, 2).await?;
     let (sender, mut chunks) = mpsc::channel(1);
     server.spawn(pump(Arc::clone(pass.server(server)), request, sender)); // ends when the receiver is dropped
     while let Some(chunk) = chunks.recv().await {

@@ -13,8 +13,10 @@ use tokio::sync::mpsc;
 use tonic::Status;
 
 use crate::grpc::{MessageReader, ResponseStream};
+use crate::memory::footprint::Extent;
 use crate::services::exchange::{only_request, send};
 use crate::shared::Server;
+use crate::shared::memory::Held;
 use crate::{errors, metrics};
 
 /// Number of blobs that may wait for the client.
@@ -66,11 +68,13 @@ pub(crate) async fn serve(
 pub(crate) struct Blobs {
     blobs: mpsc::Receiver<Result<SnapshotBlob, StoreError>>,
     version: String,
+    _reservation: Held,
 }
 
 impl Blobs {
     /// Takes a snapshot with everything that was acknowledged before the call, and starts to read it.
     pub(crate) async fn begin(server: &Server) -> Result<Blobs, Status> {
+        let reservation = server.reserve(Extent::LIST, 1).await?;
         let stream = server.store.snapshot_stream().await.map_err(errors::store)?;
         let header = stream.header();
         tracing::info!(
@@ -81,7 +85,7 @@ impl Blobs {
         );
         let (sender, blobs) = mpsc::channel(WAITING_BLOBS);
         tokio::task::spawn_blocking(move || read(stream, &sender));
-        Ok(Blobs { blobs, version: server.settings.versions.storage.clone() })
+        Ok(Blobs { blobs, version: server.settings.versions.storage.clone(), _reservation: reservation })
     }
 
     /// The next message, or none after the checksum at the end. As in etcd, it has no header.

@@ -10,6 +10,7 @@ use tonic::Status;
 use crate::services::propose::mismatch;
 use crate::services::range;
 use crate::shared::Server;
+use crate::shared::memory::too_large;
 use crate::shared::refused_compaction::begins_compaction;
 use crate::{convert, errors};
 
@@ -77,6 +78,8 @@ async fn read_apart(server: &Server, request: TxnRequest) -> Result<(TxnReply, T
     let turn = server.turns.sort().await;
     let reader = server.store.reader();
     let bytes_max = (ANSWER_BYTES_MAX as u64 + 2 * reader.size().0).min(READ_BYTES_MAX);
+    let budgeted = server.result_bytes_max();
+    let bytes_max = budgeted.map_or(bytes_max, |budgeted| bytes_max.min(budgeted as u64));
     let read = move || {
         let _turn = turn; // lasts until the read ends, even if the client does not wait for it
         Ok(within_limit(reader.txn_read_within(&request, bytes_max as usize))?.map(|reply| (reply, request)))
@@ -84,6 +87,9 @@ async fn read_apart(server: &Server, request: TxnRequest) -> Result<(TxnReply, T
     let reply = server.apart(read).await?;
     server.allow_blocking().await; // the response can be large
     reply.ok_or_else(|| {
+        if budgeted == Some(bytes_max as usize) {
+            return too_large(bytes_max as usize);
+        }
         Status::resource_exhausted(format!(
             "etcdserver: the response is larger than {} MiB; read the ranges in separate requests at the same revision",
             bytes_max >> 20

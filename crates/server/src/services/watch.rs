@@ -19,19 +19,26 @@ pub(crate) async fn serve(
     let mut session = WatchSession::new(server);
     let mut out = Assembly::default();
     let mut more_requests = true;
+    // A tenant's response is produced only when it can be sent, and so charged, at once.
+    let waits_first = server.memory().is_some();
     loop {
+        if waits_first {
+            responses.ready().await?;
+        }
         tokio::select! {
             biased;
-            request = requests.next_bytes(), if more_requests => match request? {
+            request = requests.next_bytes(), if more_requests && session.accepts_requests() => match request? {
                 Some(message) => {
                     counters.received(message.len());
-                    session.request(grpc::decode(message)?).await;
+                    Box::pin(session.request(grpc::decode(message)?)).await;
                 }
                 None => more_requests = false,
             },
             response = session.next() => {
                 // This waits for slow clients. Events that happen meanwhile are collected in the store and joined.
-                responses.ready().await?;
+                if !waits_first {
+                    responses.ready().await?;
+                }
                 let mut response = Some(response);
                 while let Some(ready) = response {
                     write(server, &session, &ready, counters, &mut out)?;

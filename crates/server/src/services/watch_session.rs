@@ -1,6 +1,7 @@
 //! The watches of one stream, for gRPC and the JSON gateway. Responses that are ready for the same watch are joined.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::pin::pin;
 
 use kontiki_api::rpc::{
     WatchCreateRequest, WatchRequest, watch_create_request::FilterType, watch_request::RequestUnion,
@@ -16,6 +17,8 @@ use crate::traffic::Usage;
 const JOINED_EVENTS_MAX: usize = 1000;
 /// Responses are joined up to this number of bytes, because some clients limit the size of a message.
 const JOINED_BYTES_MAX: usize = 512 * 1024;
+/// No request is read while this many responses to earlier ones wait.
+const UNANSWERED_MAX: usize = 16;
 
 /// The watches of one stream.
 pub(crate) struct WatchSession<'f> {
@@ -40,6 +43,11 @@ impl<'f> WatchSession<'f> {
         }
     }
 
+    /// False while the client has to read responses first. Otherwise it could queue any number of rejections.
+    pub(crate) fn accepts_requests(&self) -> bool {
+        self.stream.waiting_notices() < UNANSWERED_MAX
+    }
+
     /// Handles a request. A request without content is ignored.
     pub(crate) async fn request(&mut self, request: WatchRequest) {
         match request.request_union {
@@ -61,7 +69,7 @@ impl<'f> WatchSession<'f> {
     pub(crate) async fn next(&mut self) -> WatchResponse {
         let first = match self.stashed.take() {
             Some(stashed) => stashed,
-            None => self.stream.next().await,
+            None => self.server.gated(pin!(self.stream.next())).await,
         };
         self.complete(first)
     }
@@ -80,7 +88,10 @@ impl<'f> WatchSession<'f> {
     /// Joins responses that are ready for the same watch, and updates the state. Only consecutive responses are joined:
     /// a progress notification is about all watches, so no event may move past it.
     fn complete(&mut self, mut response: WatchResponse) -> WatchResponse {
-        if let WatchKind::Events(events) = &mut response.kind {
+        // A stashed response would escape a tenant's memory budget. The store's queue has joined most events already.
+        if self.server.tenant.is_none()
+            && let WatchKind::Events(events) = &mut response.kind
+        {
             let mut bytes = weigh(events);
             while events.len() < JOINED_EVENTS_MAX && bytes < JOINED_BYTES_MAX {
                 match self.stream.try_next() {

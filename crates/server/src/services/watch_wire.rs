@@ -159,7 +159,11 @@ impl Assembly {
 
     /// Takes all bytes, in order.
     pub(crate) fn take(&mut self) -> std::vec::Drain<'_, Bytes> {
-        self.turn();
+        // The buffer goes with its last bytes, so that an idle stream keeps none.
+        let last = std::mem::take(&mut self.buffer);
+        if !last.is_empty() {
+            self.ready.push(last.freeze());
+        }
         self.ready_bytes = 0;
         self.ready.drain(..)
     }

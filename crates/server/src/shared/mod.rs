@@ -1,6 +1,8 @@
 //! The state that all calls share: the store, the settings, the counters.
 
+mod ceilings;
 pub(crate) mod hashes;
+pub(crate) mod memory;
 pub(crate) mod refused_compaction;
 pub(crate) mod tenant;
 pub(crate) mod turns;
@@ -21,6 +23,7 @@ use self::hashes::Hashes;
 use self::turns::Turns;
 use crate::errors;
 use crate::grpc::Metadata;
+use crate::memory::Budgets;
 use crate::methods::{METHODS, Method, MethodInfo};
 use crate::metrics::Metrics;
 use crate::options::{Console, Feature, Versions};
@@ -71,6 +74,9 @@ pub(crate) struct Server {
 /// How long a new connection waits for a member that has not caught up yet. gRPC clients give up after 20 seconds.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(20);
 
+/// What a message may have in addition to a command of the largest size.
+pub(crate) const ENVELOPE_BYTES: usize = 512 * 1024;
+
 /// The conditions that a client set for its call.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Terms {
@@ -101,6 +107,8 @@ pub(crate) struct Settings {
     pub(crate) features: Vec<Feature>,
     /// Receives a trace span for each gRPC call.
     pub(crate) traces: Option<Arc<dyn Traces>>,
+    /// The memory budgets of the tenants.
+    pub(crate) budgets: Budgets,
     /// The common names of the administrators. If there are any, the member runs in strict identity mode.
     pub(crate) administrators: BTreeSet<String>,
     /// Reject requests for the data of the default tenant.
@@ -108,9 +116,9 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
-    /// The largest message that is read: a command of the largest size, and 512 KiB for what surrounds it.
+    /// The largest message that is read: a command of the largest size, and what surrounds it.
     pub(crate) fn message_bytes_max(&self) -> usize {
-        self.request_bytes_max + 512 * 1024
+        self.request_bytes_max + ENVELOPE_BYTES
     }
 }
 
@@ -306,7 +314,8 @@ impl Server {
                 return stopped();
             }
             let elected = leadership.wait_for(|now| now.leader.is_some());
-            match tokio::time::timeout(time_limit, elected).await {
+            // Boxed, because every idle stream has this future.
+            match Box::pin(tokio::time::timeout(time_limit, elected)).await {
                 Ok(Ok(_)) => {}
                 Ok(Err(_)) => return stopped(),
                 Err(_) => return no_leader(),

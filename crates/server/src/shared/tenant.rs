@@ -11,10 +11,12 @@ use tokio::sync::{OwnedSemaphorePermit, watch};
 use tonic::Status;
 
 use super::Server;
+use super::ceilings::LeaseAllowance;
 use super::hashes::Hashes;
 use super::refused_compaction::RefusedCompaction;
 use super::turns::Turns;
 use crate::errors;
+use crate::memory::CallMemory;
 use crate::metrics::Metrics;
 use crate::share::{Lane, Share};
 use crate::tenant_names::HOST_LABEL;
@@ -35,6 +37,8 @@ pub(crate) enum Way {
 pub(crate) struct Scope {
     pub tenant: Tenant,
     pub share: Arc<Share>,
+    pub memory: CallMemory,
+    pub(super) leases: Arc<LeaseAllowance>,
     way: Way,
     host: Arc<Host>,
     /// The default tenant, which knows the members.
@@ -47,6 +51,7 @@ struct Attachment {
     metrics: Arc<Metrics>,
     turns: Arc<Turns>,
     hashes: Arc<Hashes>,
+    leases: Arc<LeaseAllowance>,
     refused_compaction: Arc<RefusedCompaction>,
     traffic: Arc<Traffic>,
     websockets: Arc<AtomicUsize>,
@@ -56,7 +61,7 @@ struct Attachment {
 
 impl Server {
     /// A copy for one call to a tenant.
-    pub(crate) fn for_tenant(&self, host: Arc<Host>, tenant: Tenant, way: Way) -> Arc<Server> {
+    pub(crate) fn for_tenant(&self, host: Arc<Host>, tenant: Tenant, way: Way, memory: CallMemory) -> Arc<Server> {
         let limits = tenant.record.limits;
         let own = tenant.attachment(|| {
             let share = Arc::new(Share::new(limits));
@@ -67,6 +72,7 @@ impl Server {
                 metrics,
                 turns,
                 hashes: Arc::default(),
+                leases: Arc::default(),
                 refused_compaction: Arc::default(),
                 traffic: Arc::default(),
                 websockets: Arc::default(),
@@ -89,6 +95,8 @@ impl Server {
             tenant: Some(Arc::new(Scope {
                 tenant,
                 share: Arc::clone(&own.share),
+                memory,
+                leases: Arc::clone(&own.leases),
                 way,
                 host,
                 cluster: self.store.clone(),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use http::{HeaderMap, HeaderName, HeaderValue, Method as Verb, Request, Response, StatusCode, Version};
-use kontiki_rpc_server::Body;
+use kontiki_rpc_server::{Body, BodyError};
 use tokio::sync::mpsc;
 use tonic::Status;
 
@@ -15,11 +15,19 @@ use crate::access;
 use crate::call::dispatch::{self, UnaryResponse};
 use crate::grpc::{self, Metadata, within};
 use crate::methods::{Kind, Method, MethodInfo};
+use crate::shared::memory::Held;
 use crate::shared::{Server, Terms};
 
 /// The response to a client whose certificate would identify a user over gRPC, in etcd's words.
 const IGNORED: &str =
     "CommonName of client sending a request against gateway will be ignored and not used as expected\n";
+
+/// A tenant is charged this many times the length of a request: for the text, its decoded form and its log entry.
+pub(super) const REQUEST_COPIES: usize = 3;
+
+/// Marks a response whose body is charged to its tenant already.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Charged;
 
 /// Serves a request below `/v3/` or `/v3beta/`. The body must be JSON, whatever its content type is (`curl -d` sends it
 /// as a form).
@@ -78,7 +86,8 @@ async fn unary(server: &Arc<Server>, info: &MethodInfo, terms: Terms, body: Body
     let counters = server.metrics.call(info.method);
     let begun = counters.begin();
     let work = async {
-        let body = whole(body, json_bytes_max(server)).await?;
+        let mut held = server.request_memory();
+        let body = read_whole(body, json_bytes_max(server), &mut held).await?;
         counters.received(body.len());
         dispatch::unary::<Json>(server, info.method, body).await
     };
@@ -101,21 +110,35 @@ async fn unary(server: &Arc<Server>, info: &MethodInfo, terms: Terms, body: Body
             counters.sent(1, body.len());
             let mut response = json(StatusCode::OK, body);
             response.headers_mut().insert("grpc-metadata-content-type", HeaderValue::from_static("application/grpc"));
+            response.extensions_mut().insert(Charged);
             response
         }
         Err(status) => gateway_error::response(&status),
     }
 }
 
-pub(super) async fn whole(mut body: Body, bytes_max: usize) -> Result<Bytes, Status> {
+pub(super) async fn whole(body: Body, bytes_max: usize) -> Result<Bytes, Status> {
+    read_whole(body, bytes_max, &mut Held::default()).await
+}
+
+/// The status for a body that has ended early.
+pub(super) fn unreadable(error: BodyError) -> Status {
+    match error {
+        BodyError::Refused(status) => status,
+        error => Status::cancelled(format!("cannot read the request body: {error}")),
+    }
+}
+
+async fn read_whole(mut body: Body, bytes_max: usize, held: &mut Held) -> Result<Bytes, Status> {
     let mut read = BytesMut::new();
     while let Some(data) = body.next().await {
-        let data = data.map_err(|error| Status::cancelled(format!("cannot read the request body: {error}")))?;
+        let data = data.map_err(unreadable)?;
         if read.len() + data.len() > bytes_max {
             return Err(Status::resource_exhausted(format!(
                 "the request is larger than the limit of {bytes_max} bytes"
             )));
         }
+        held.resize(REQUEST_COPIES * (read.len() + data.len()))?;
         read.extend_from_slice(&data);
     }
     Ok(read.freeze())

@@ -13,6 +13,7 @@ use serde::de::DeserializeOwned;
 use tokio::sync::mpsc;
 use tonic::{Code, Status};
 
+use super::gateway::{REQUEST_COPIES, unreadable};
 use super::json::{json_bytes_max, malformed};
 use super::{gateway_error, reading};
 use crate::access;
@@ -22,15 +23,19 @@ use crate::metrics;
 use crate::services::snapshot::Blobs;
 use crate::services::watch_session::WatchSession;
 use crate::services::{election, lease_keep_alive, watch_wire};
+use crate::shared::memory::Held;
 use crate::shared::{Server, Terms};
 
 /// Number of lines that may wait for a slow client.
 const WAITING_LINES: usize = 16;
+/// The memory that the response to a lease renewal takes while it waits.
+const RENEWAL_BYTES: usize = 1 << 10;
 
 /// Serves the stream on a separate task, because with HTTP/1 nothing else would poll it.
 pub(crate) fn serve(server: &Arc<Server>, info: &'static MethodInfo, terms: Terms, body: Body) -> Response<Body> {
     let (sender, lines) = mpsc::channel(WAITING_LINES);
-    server.spawn(run(Arc::clone(server), info, terms, Objects::new(body, json_bytes_max(server)), sender));
+    let requests = Objects { held: server.request_memory(), ..Objects::new(body, json_bytes_max(server)) };
+    server.spawn(run(Arc::clone(server), info, terms, requests, sender));
     let mut response = Response::new(Body::Pieces(lines));
     let headers = response.headers_mut();
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
@@ -81,7 +86,7 @@ async fn watch(
     loop {
         tokio::select! {
             biased;
-            request = requests.next::<rpc::WatchRequest>(), if more_requests => match request? {
+            request = requests.next::<rpc::WatchRequest>(), if more_requests && session.accepts_requests() => match request? {
                 Some(request) => {
                     counters.received(0);
                     session.request(request).await;
@@ -90,9 +95,10 @@ async fn watch(
             },
             response = session.next() => {
                 let limit = session.fragments(response.watch_id).then_some(server.settings.request_bytes_max);
-                for part in watch_wire::parts(|revision| server.header(revision), &response, limit) {
-                    send(counters, lines, &part.message()).await?;
-                }
+                let parts = watch_wire::parts(|revision| server.header(revision), &response, limit);
+                let encoded = charged_lines(server, counters, parts.into_iter().map(|part| part.message()))?;
+                drop(response);
+                send(lines, encoded).await?;
             }
         }
     }
@@ -106,7 +112,11 @@ async fn keep_alive(
 ) -> Result<(), Status> {
     while let Some(request) = requests.next().await? {
         counters.received(0);
-        send(counters, lines, &lease_keep_alive::keep_alive(server, request).await?).await?;
+        let line = line(counters, &lease_keep_alive::keep_alive(server, request).await?)?;
+        // As with gRPC, unread lists must not stop renewals.
+        let mut held = server.request_memory();
+        held.resize(RENEWAL_BYTES)?;
+        send(lines, vec![held.hold(line)]).await?;
     }
     Ok(())
 }
@@ -122,7 +132,8 @@ async fn observe(
     access::admit(server, Method::Observe, &request).await?;
     let mut observer = election::Observer::new(server, &request.name);
     loop {
-        send(counters, lines, &observer.next().await?).await?;
+        let encoded = charged_lines(server, counters, observer.next().await?)?;
+        send(lines, encoded).await?;
     }
 }
 
@@ -136,17 +147,30 @@ async fn save(
     counters.received(0);
     let mut blobs = Blobs::begin(server).await?;
     while let Some(response) = blobs.next().await? {
-        send(counters, lines, &response).await?;
+        let encoded = charged_lines(server, counters, [response])?;
+        send(lines, encoded).await?;
     }
     Ok(())
 }
 
-/// Sends `{"result":{…}}`.
-async fn send<T: Message + Serialize>(
+async fn send(lines: &mpsc::Sender<Bytes>, encoded: Vec<Bytes>) -> Result<(), Status> {
+    for line in encoded {
+        lines.send(line).await.map_err(|_| Status::cancelled("context canceled"))?;
+    }
+    Ok(())
+}
+
+/// Encodes all messages at once, so that none waits for the client without being charged to its tenant.
+fn charged_lines<T: Message + Serialize>(
+    server: &Server,
     counters: &metrics::Call,
-    lines: &mpsc::Sender<Bytes>,
-    message: &T,
-) -> Result<(), Status> {
+    messages: impl IntoIterator<Item = T>,
+) -> Result<Vec<Bytes>, Status> {
+    messages.into_iter().map(|message| Ok(server.charge_sent(line(counters, &message)?))).collect()
+}
+
+/// Encodes `{"result":{…}}`.
+fn line<T: Message + Serialize>(counters: &metrics::Call, message: &T) -> Result<Bytes, Status> {
     #[derive(Serialize)]
     struct Line<'a, T> {
         result: &'a T,
@@ -155,7 +179,7 @@ async fn send<T: Message + Serialize>(
         .map_err(|error| Status::internal(format!("cannot encode the response as JSON: {error}")))?;
     line.push(b'\n');
     counters.sent(1, line.len());
-    lines.send(line.into()).await.map_err(|_| Status::cancelled("context canceled"))
+    Ok(line.into())
 }
 
 /// Reads JSON objects from a body, one after the other. The state is kept between calls, so dropping the future of
@@ -165,11 +189,13 @@ struct Objects {
     bytes_max: usize,
     pending: BytesMut,
     ended: bool,
+    /// Covers the longest request so far, because `pending` keeps its capacity.
+    held: Held,
 }
 
 impl Objects {
     fn new(body: Body, bytes_max: usize) -> Objects {
-        Objects { body, bytes_max, pending: BytesMut::new(), ended: false }
+        Objects { body, bytes_max, pending: BytesMut::new(), ended: false, held: Held::default() }
     }
 
     /// The next object, or none at the end of the body.
@@ -189,8 +215,11 @@ impl Objects {
                 return Err(Status::resource_exhausted(text));
             }
             match self.body.next().await {
-                Some(Ok(data)) => self.pending.extend_from_slice(&data),
-                Some(Err(error)) => return Err(Status::cancelled(format!("cannot read the request body: {error}"))),
+                Some(Ok(data)) => {
+                    self.held.raise(REQUEST_COPIES * (self.pending.len() + data.len()))?;
+                    self.pending.extend_from_slice(&data);
+                }
+                Some(Err(error)) => return Err(unreadable(error)),
                 None => self.ended = true,
             }
         }

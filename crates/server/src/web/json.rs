@@ -14,6 +14,13 @@ use crate::shared::Server;
 pub(crate) struct Json;
 
 impl Codec for Json {
+    const COPIES: usize = 3;
+
+    /// Each of them is an object.
+    fn txn_parts(bytes: &[u8]) -> usize {
+        bytes.iter().filter(|byte| **byte == b'{').count()
+    }
+
     /// An empty body is an empty request. Everything after the first JSON value is ignored.
     fn decode<T: Message + Default + DeserializeOwned>(bytes: Bytes) -> Result<T, Status> {
         match reading::first_value(&bytes) {

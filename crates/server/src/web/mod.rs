@@ -9,6 +9,7 @@ mod gateway_error;
 mod gateway_stream;
 pub(crate) mod health;
 mod json;
+mod metered_socket;
 #[cfg(feature = "console")]
 pub(crate) mod page;
 mod probes;
@@ -112,6 +113,19 @@ fn is_for_tenants(path: &str) -> bool {
 /// The response to a request that cannot reach its tenant.
 pub(crate) fn refuse(status: &tonic::Status) -> Response<Body> {
     gateway_error::response(status)
+}
+
+/// Charges a complete response to its tenant until the client has read it. Streamed ones charge their own pieces.
+pub(crate) fn charged(server: &Server, mut response: Response<Body>) -> Response<Body> {
+    let is_charged = response.extensions().get::<gateway::Charged>().is_some();
+    if let Body::Whole(bytes) = response.body_mut() {
+        let mut held = server.request_memory();
+        if !is_charged && let Err(status) = held.resize(bytes.len()) {
+            return refuse(&status);
+        }
+        *bytes = server.keep_stream(held.hold(std::mem::take(bytes)));
+    }
+    response
 }
 
 /// True if the whitelist allows the request's host name. As in etcd, requests without one are allowed.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use bytes::{Bytes, BytesMut};
+use futures_util::stream::{SplitSink, SplitStream};
 use futures_util::{SinkExt, StreamExt};
 use http::{HeaderMap, HeaderValue, Method as Verb, Request, Response, StatusCode, header};
 use hyper::upgrade::{OnUpgrade, Upgraded};
@@ -13,14 +14,18 @@ use hyper_util::rt::TokioIo;
 use kontiki_rpc_server::Body;
 use tokio::sync::mpsc;
 use tokio_tungstenite::WebSocketStream;
+use tokio_tungstenite::tungstenite::Error as SocketError;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 use tokio_tungstenite::tungstenite::protocol::{Message, Role, WebSocketConfig};
+use tonic::Status;
 
-use super::gateway;
 use super::json::json_bytes_max;
+use super::metered_socket::MeteredSocket;
 use super::responses::text;
+use super::{gateway, gateway_error};
 use crate::methods::{Kind, MethodInfo};
 use crate::shared::Server;
+use crate::shared::memory::Held;
 
 /// Largest number of open WebSockets.
 const SOCKETS_MAX: usize = 4096;
@@ -28,6 +33,10 @@ const SOCKETS_MAX: usize = 4096;
 const SOCKETS_OF_TENANT_MAX: usize = 512;
 /// Number of messages that may wait for a slow call.
 const WAITING_MESSAGES: usize = 16;
+/// The library's default is 128 KiB for each socket. The buffer grows for a longer message.
+const READ_BUFFER_BYTES: usize = 4 << 10;
+/// A line of the response is collected, copied into a message, and copied into the library's buffer.
+const LINE_COPIES: usize = 3;
 /// The protocol name with which a browser sends its token, because it cannot set headers.
 const BEARER: &str = "Bearer";
 
@@ -125,53 +134,79 @@ async fn run(
     let mut config = WebSocketConfig::default();
     config.max_message_size = Some(bytes_max);
     config.max_frame_size = Some(bytes_max);
-    let socket = WebSocketStream::from_raw_socket(TokioIo::new(io), Role::Server, Some(config)).await;
+    config.read_buffer_size = READ_BUFFER_BYTES;
+    let arrived = Arc::new(AtomicUsize::new(0));
+    let io = MeteredSocket { io: TokioIo::new(io), arrived: Arc::clone(&arrived), held: server.request_memory() };
+    let socket = WebSocketStream::from_raw_socket(io, Role::Server, Some(config)).await;
     let (mut sink, stream) = socket.split();
     // The call and the client can both end the connection: the client by leaving, the call with its last line.
-    tokio::select! {
-        () = read(stream, messages, info.kind) => {}
-        () = write(&server, call, &mut sink) => {}
+    let mut buffers = server.request_memory();
+    let ended = tokio::select! {
+        ended = read(&server, stream, &arrived, messages, info.kind) => ended,
+        ended = write(&server, call, &mut sink, &mut buffers) => ended,
         // A call that still waits for its request would keep a deleted tenant open.
-        _ = server.stopped(), if server.tenant.is_some() && info.kind == Kind::Unary => {}
+        _ = server.stopped(), if server.tenant.is_some() && info.kind == Kind::Unary => Ok(()),
+    };
+    if let Err(status) = ended {
+        drop(sink.send(message(gateway_error::line(&status).trim_ascii_end())).await);
     }
     drop(sink.close().await); // the client may have gone
     drop(permit);
 }
 
-type Socket = WebSocketStream<TokioIo<Upgraded>>;
+type Socket = WebSocketStream<MeteredSocket<TokioIo<Upgraded>>>;
 
-/// Passes messages to the call until the client leaves. A unary call gets only the first one.
-async fn read(mut stream: futures_util::stream::SplitStream<Socket>, messages: mpsc::Sender<Bytes>, kind: Kind) {
+/// Passes messages to the call until the client leaves. A unary call gets only the first one. Fails if the tenant has no
+/// memory for a message.
+async fn read(
+    server: &Server,
+    mut stream: SplitStream<Socket>,
+    arrived: &AtomicUsize,
+    messages: mpsc::Sender<Bytes>,
+    kind: Kind,
+) -> Result<(), Status> {
     let mut messages = Some(messages);
-    while let Some(Ok(message)) = stream.next().await {
+    while let Some(message) = stream.next().await {
         let piece = match message {
-            Message::Text(text) => Bytes::from(format!("{text}\n")),
-            Message::Binary(bytes) => [bytes, Bytes::from_static(b"\n")].concat().into(),
-            Message::Close(_) => return,
-            Message::Ping(_) | Message::Pong(_) | Message::Frame(_) => continue,
+            Ok(Message::Text(text)) => Bytes::from(format!("{text}\n")),
+            Ok(Message::Binary(bytes)) => [bytes, Bytes::from_static(b"\n")].concat().into(),
+            // These stay in `arrived`. They can interrupt a fragmented message, and each ping queues a pong.
+            Ok(Message::Ping(_) | Message::Pong(_) | Message::Frame(_)) => continue,
+            Err(SocketError::Io(error)) => return error.downcast::<Status>().map_or(Ok(()), Err),
+            Ok(Message::Close(_)) | Err(_) => return Ok(()),
         };
+        arrived.store(0, Relaxed);
+        let mut held = server.request_memory();
+        held.resize(piece.len())?;
         if let Some(sender) = &messages
-            && (sender.send(piece).await.is_err() || kind == Kind::Unary)
+            && (sender.send(held.hold(piece)).await.is_err() || kind == Kind::Unary)
         {
             messages = None;
         }
     }
+    Ok(())
 }
 
-/// Makes the call, and sends each line of its response.
-async fn write(server: &Arc<Server>, call: Request<Body>, sink: &mut futures_util::stream::SplitSink<Socket, Message>) {
+/// Makes the call, and sends each line of its response. Fails if the tenant has no memory for a line.
+async fn write(
+    server: &Arc<Server>,
+    call: Request<Body>,
+    sink: &mut SplitSink<Socket, Message>,
+    buffers: &mut Held,
+) -> Result<(), Status> {
     let mut body = Box::pin(gateway::serve(server, call)).await.into_body();
     let mut rest = BytesMut::new();
     let mut searched = 0; // avoids searching the same bytes again, because a line may arrive in many pieces
     while let Some(data) = body.next().await {
-        let Ok(data) = data else { return }; // an incomplete object is not sent
+        let Ok(data) = data else { return Ok(()) }; // an incomplete object is not sent
+        buffers.raise(LINE_COPIES * (rest.len() + data.len()))?;
         rest.extend_from_slice(&data);
         while let Some(behind) = rest[searched..].iter().position(|byte| *byte == b'\n') {
             let end = searched + behind;
             let line = rest.split_to(end + 1);
             searched = 0;
             if sink.send(message(&line[..end])).await.is_err() {
-                return;
+                return Ok(());
             }
         }
         searched = rest.len();
@@ -179,6 +214,7 @@ async fn write(server: &Arc<Server>, call: Request<Body>, sink: &mut futures_uti
     if !rest.is_empty() {
         drop(sink.send(message(&rest)).await); // if this fails, the client is gone
     }
+    Ok(())
 }
 
 fn message(line: &[u8]) -> Message {

@@ -1,0 +1,106 @@
+//! A request to a tenant, from its selection to its response. It is charged to the tenant's share and memory budget.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use h2::RecvStream;
+use h2::server::SendResponse;
+use http::{Request, Response};
+use kontiki_rpc_server::grpc::Unsent;
+use kontiki_rpc_server::memory::{RequestStream, Spool};
+use kontiki_rpc_server::{Arrival, Body};
+use kontiki_store::StoreError;
+
+use crate::arrival::ListenerKind;
+use crate::call::{self, Rest};
+use crate::grpc::Metadata;
+use crate::selection::Selection;
+use crate::share::{Mode, Share};
+use crate::shared::Server;
+use crate::{errors, grpc, web};
+
+/// A gRPC call that its tenant has admitted.
+struct Admitted {
+    unsent: Unsent,
+    request: Request<RequestStream>,
+    respond: SendResponse<Bytes>,
+}
+
+/// Selects the tenant of a gRPC call, and waits for the call's turn.
+pub(crate) async fn grpc(
+    default: &Server,
+    selection: Box<Selection>,
+    arrival: &Arrival,
+    unsent: Unsent,
+    request: Request<RecvStream>,
+    respond: SendResponse<Bytes>,
+) -> Rest {
+    let mode = Mode::of(selection.lane);
+    let (head, body) = request.into_parts();
+    let mut unread = Some(body);
+    let mut spool = None;
+    let charge = |tenant| {
+        let memory = default.settings.budgets.enter(tenant, &arrival.streams, &head)?;
+        spool = unread.take().map(|body| Spool::new(body, memory.requests()));
+        Ok(memory)
+    };
+    let server = selection.server(default, Metadata::read(&head.headers).ok().as_ref(), charge).await;
+    let server = match server {
+        Ok(server) => server,
+        Err(status) => {
+            grpc::refuse(respond, &status);
+            return None;
+        }
+    };
+    let body = RequestStream::Spooled(spool.expect("an admitted call has been charged"));
+    // Each layer would have a copy of what is not boxed, for as long as a stream is open.
+    let admitted = Box::new(Admitted { unsent, request: Request::from_parts(head, body), respond });
+    Some(Box::pin(async move {
+        let Some(_place) = share(&server).open_call() else {
+            return grpc::refuse(admitted.respond, &errors::store(StoreError::TooManyRequests));
+        };
+        let rest = share(&server).meter(mode, serve(&server, admitted)).await;
+        if let Some(rest) = rest {
+            share(&server).meter(mode, rest).await;
+        }
+    }))
+}
+
+/// Takes the box, so that it is freed here and not at the end of the call.
+fn serve<'a>(server: &'a Arc<Server>, admitted: Box<Admitted>) -> BoxFuture<'a, Rest> {
+    let Admitted { unsent, request, respond } = *admitted;
+    Box::pin(call::serve(server, unsent, request, respond))
+}
+
+/// Serves a request that is not gRPC.
+pub(crate) async fn http(
+    default: &Server,
+    selection: Box<Selection>,
+    arrival: &Arrival,
+    kind: ListenerKind,
+    request: Request<Body>,
+) -> Response<Body> {
+    let mode = Mode::of(selection.lane);
+    let (head, mut body) = request.into_parts();
+    let charge = |tenant| {
+        let memory = default.settings.budgets.enter(tenant, &arrival.streams, &head)?;
+        // With HTTP/1, an unread body stays in the socket.
+        body = match std::mem::replace(&mut body, Body::from(Bytes::new())) {
+            Body::Http2(stream) => Body::Spooled(Spool::new(stream, memory.requests())),
+            other => other,
+        };
+        Ok(memory)
+    };
+    let server = match selection.server(default, None, charge).await {
+        Ok(server) => server,
+        Err(status) => return web::refuse(&status),
+    };
+    let request = Request::from_parts(head, body);
+    let response = share(&server).meter(mode, Box::pin(web::respond(&server, kind, arrival.secure, request))).await;
+    web::charged(&server, response)
+}
+
+fn share(server: &Server) -> &Share {
+    &server.tenant.as_ref().expect("a selection leads to a tenant").share
+}
