@@ -71,6 +71,12 @@ pub struct BenchArgs {
     /// Number of live tenants, which have watches and writes. 0 skips the live tenant and noisy neighbour phases
     #[arg(long, default_value_t = 200, value_name = "N")]
     pub live: usize,
+    /// Number of running control planes, each with 60 connections. 0 skips the control plane phase
+    #[arg(long, default_value_t = 200, value_name = "N")]
+    pub control_planes: usize,
+    /// Run only these phases [default: all]
+    #[arg(long, value_enum, value_delimiter = ',', value_name = "PHASES")]
+    pub only: Vec<TenantPhase>,
     /// For comparison, also start ten clusters of this etcd binary, each with the load of one live tenant
     #[arg(long, value_name = "PROGRAM")]
     pub etcd: Option<PathBuf>,
@@ -160,8 +166,25 @@ pub enum Operation {
     Shards,
     /// Sharded store: start five stores, kill and partition them under load, and verify that no data is lost
     ShardFaults,
-    /// Tenants: start three members, and measure live tenants, noisy neighbours and dormant tenants
+    /// Tenants: start members, and measure what tenants cost and how well they are isolated
     Tenants,
+}
+
+/// A part of `kontiki bench tenants`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum TenantPhase {
+    /// Tenants with watches and writes on one connection each
+    Live,
+    /// A quiet tenant beside a noisy one
+    Neighbors,
+    /// Many idle tenants, and restarts
+    Dormant,
+    /// As many connections with one watch each as the open file limit allows, up to 100,000
+    Connections,
+    /// The most memory that one tenant can add to a member
+    Memory,
+    /// Tenants with the connections and writes of a Kubernetes control plane
+    ControlPlanes,
 }
 
 /// How a member fails.

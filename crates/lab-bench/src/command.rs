@@ -38,7 +38,7 @@ fn own_flags(operation: Operation) -> impl Iterator<Item = &'static str> {
         }
         Operation::Shards => ["running splits keys prefix", "clients seconds value_size"],
         Operation::ShardFaults => ["seed progress", "seconds"],
-        Operation::Tenants => ["tenants live etcd", "seconds"],
+        Operation::Tenants => ["tenants live control_planes only etcd", "seconds"],
     };
     lists.into_iter().flat_map(str::split_whitespace)
 }

@@ -7,8 +7,10 @@
 #![allow(missing_docs)]
 
 pub mod error;
+pub mod hoards;
 pub mod links;
 pub mod plan;
 pub mod process;
+pub mod raw_client;
 pub mod stores;
 pub mod tenants;

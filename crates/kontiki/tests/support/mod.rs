@@ -220,6 +220,11 @@ impl Cluster {
         self.members[index].process.as_mut().and_then(Process::exited)
     }
 
+    /// The process ID of a member that runs.
+    pub fn pid(&self, index: usize) -> i32 {
+        self.members[index].process.as_ref().unwrap().id().as_raw_nonzero().get()
+    }
+
     /// A member's port for clients.
     pub fn client_port(&self, index: usize) -> u16 {
         self.members[index].client_port

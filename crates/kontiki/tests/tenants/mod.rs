@@ -8,6 +8,7 @@ mod data;
 mod identity;
 mod isolation;
 mod lifecycle;
+mod memory;
 mod monitoring;
 mod quota;
 mod reassignment;

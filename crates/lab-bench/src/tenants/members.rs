@@ -1,5 +1,6 @@
-//! Three members with their data in a temporary directory, and what they use.
+//! Members with their data in a temporary directory, and what they use.
 
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
@@ -21,6 +22,9 @@ pub struct Members {
     pub processes: Vec<Process>,
     of_etcd: Vec<Child>,
     plan: Plan,
+    extra_flags: Vec<String>,
+    /// A second client port, with TLS.
+    tls_port: Option<u16>,
     directory: TempDir,
 }
 
@@ -31,12 +35,29 @@ pub struct Use {
 }
 
 impl Members {
-    /// Starts members of this program, or of etcd.
+    /// Starts three members of this program, or of etcd.
     pub async fn start(etcd: Option<&Path>) -> Result<Members, String> {
+        Members::launch(etcd, 3, &[], None).await
+    }
+
+    /// Starts a cluster of one member.
+    pub async fn single(flags: &[String], tls_port: Option<u16>) -> Result<Members, String> {
+        Members::launch(None, 1, flags, tls_port).await
+    }
+
+    async fn launch(
+        etcd: Option<&Path>,
+        count: usize,
+        flags: &[String],
+        tls_port: Option<u16>,
+    ) -> Result<Members, String> {
         let directory = tempfile::Builder::new().prefix("kontiki-bench-").tempdir();
         let directory = directory.map_err(|error| format!("cannot create a temporary directory: {error}"))?;
-        let plan = Plan::find(directory.path(), Some(3), Some(0)).map_err(|error| error.to_string())?;
-        let mut members = Members { processes: Vec::new(), of_etcd: Vec::new(), plan, directory };
+        let plan = Plan::find(directory.path(), Some(count), Some(0)).map_err(|error| error.to_string())?;
+        let mut extra_flags = flags.to_vec();
+        extra_flags.extend(tls_port.map(|_| "--auto-tls".to_owned()));
+        let mut members =
+            Members { processes: Vec::new(), of_etcd: Vec::new(), plan, extra_flags, tls_port, directory };
         match etcd {
             None => members.spawn()?,
             Some(etcd) => {
@@ -66,15 +87,18 @@ impl Members {
             .iter()
             .map(|assignment| format!("{}={}", assignment.name, assignment.peer_url()))
             .collect();
-        vec![
+        let tls_url = self.tls_port.map(|port| format!(",https://127.0.0.1:{port}")).unwrap_or_default();
+        let mut flags = vec![
             format!("--name={}", assignment.name),
             format!("--data-dir={}", assignment.data_dir(self.directory.path()).display()),
-            format!("--listen-client-urls={}", assignment.client_url()),
+            format!("--listen-client-urls={}{tls_url}", assignment.client_url()),
             format!("--advertise-client-urls={}", assignment.client_url()),
             format!("--listen-peer-urls={}", assignment.peer_url()),
             format!("--initial-advertise-peer-urls={}", assignment.peer_url()),
             format!("--initial-cluster={}", peers.join(",")),
-        ]
+        ];
+        flags.extend_from_slice(&self.extra_flags);
+        flags
     }
 
     /// Starts the members of this program that do not run, which are the last ones.
@@ -87,6 +111,11 @@ impl Members {
 
     pub fn urls(&self) -> Vec<String> {
         self.plan.assignments.iter().map(MemberPorts::client_url).collect()
+    }
+
+    /// The client port of a member.
+    pub fn address(&self, index: usize) -> SocketAddr {
+        (Ipv4Addr::LOCALHOST, self.plan.assignments[index].client_port).into()
     }
 
     pub fn pids(&self) -> Vec<u32> {
