@@ -8,6 +8,8 @@
 
 use std::fmt;
 
+use kontiki_store::tenants::BackupToken;
+
 use crate::error::BackupError;
 use crate::repository::Repository;
 
@@ -37,12 +39,29 @@ impl Claim {
     pub fn make(repository: &Repository, scope: u64, insists: bool, random: u32) -> Result<Claim, BackupError> {
         let earlier = Claim::all(repository, scope)?;
         let number = earlier.iter().map(|claim| claim.number).max().unwrap_or(0).saturating_add(1);
-        let claim = Claim { scope, number, random, insists };
-        repository.destination.write(&claim.path(repository), b"\n")?;
+        Claim { scope, number, random, insists }.write(repository, earlier)
+    }
+
+    /// The same for the directory of a tenant. A dormant tenant cannot defend its claim, so the claim is a backup
+    /// token instead, by which a cluster can tell at any later time whether a copy has written there.
+    pub fn with_token(repository: &Repository, scope: u64, token: BackupToken) -> Result<Claim, BackupError> {
+        let earlier = Claim::all(repository, scope)?;
+        let number = u32::try_from(token.serial).unwrap_or(u32::MAX);
+        Claim { scope, number, random: token.nonce, insists: false }.write(repository, earlier)
+    }
+
+    /// The tokens of all claims to the directory of a tenant.
+    pub fn tokens(repository: &Repository) -> Result<Vec<BackupToken>, BackupError> {
+        let token = |claim: Claim| BackupToken { serial: claim.number.into(), nonce: claim.random };
+        Ok(Claim::list(repository)?.into_iter().map(token).collect())
+    }
+
+    fn write(self, repository: &Repository, earlier: Vec<Claim>) -> Result<Claim, BackupError> {
+        repository.destination.write(&self.path(repository), b"\n")?;
         for old in earlier {
             let _ = repository.destination.remove(&old.path(repository)); // if it stays, it does no harm
         }
-        Ok(claim)
+        Ok(self)
     }
 
     /// Looks if it still holds.
@@ -59,8 +78,12 @@ impl Claim {
     }
 
     fn all(repository: &Repository, scope: u64) -> Result<Vec<Claim>, BackupError> {
+        Ok(Claim::list(repository)?.into_iter().filter(|claim| claim.scope == scope).collect())
+    }
+
+    fn list(repository: &Repository) -> Result<Vec<Claim>, BackupError> {
         let files = repository.destination.list(&format!("{}/claims/", repository.name))?.files;
-        Ok(files.iter().filter_map(|(name, _)| Claim::read(name)).filter(|claim| claim.scope == scope).collect())
+        Ok(files.iter().filter_map(|(name, _)| Claim::read(name)).collect())
     }
 
     fn read(text: &str) -> Option<Claim> {

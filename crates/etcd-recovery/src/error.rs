@@ -3,6 +3,7 @@
 use kontiki_backups::Interrupted;
 use kontiki_backups::destination::DestinationError;
 use kontiki_kv::KvError;
+use kontiki_store::tenants::TenantError;
 use kontiki_store::{SnapshotError, StoreError};
 
 /// Paths are complete, as people would type them.
@@ -14,6 +15,8 @@ pub enum BackupError {
     Snapshot(#[from] SnapshotError),
     #[error("{path} {problem}")]
     Segment { path: String, problem: SegmentError },
+    #[error("{path} is corrupt. To use the previous file of tenant settings instead, move this one out of the way")]
+    CorruptSettings { path: String },
     #[error("{path} has unsupported format {format}: use a newer version of Kontiki")]
     LaterFormat { path: String, format: u64 },
     #[error("cannot decode a change log record before revision {0}: use a newer version of Kontiki")]
@@ -58,6 +61,12 @@ pub enum BackupError {
     Store(#[from] StoreError),
     #[error(transparent)]
     Interrupted(#[from] Interrupted),
+}
+
+impl From<TenantError> for BackupError {
+    fn from(error: TenantError) -> BackupError {
+        BackupError::Source(Box::new(error))
+    }
 }
 
 /// What is wrong with a file of the change log.

@@ -7,7 +7,8 @@
 //!   files, [`plan`] chooses among them, and
 //!   [`replay`] reads the changes from them.
 //! - In a member, [`tail`] and [`notes`] keep the newest changes in memory, [`recorder`] writes them as [`segment`]s, and
-//!   [`schedule`] takes the backups. [`tenants`] takes those of the other tenants. [`service`] starts and stops them.
+//!   [`schedule`] takes the backups. [`tenants`] does the same for the other tenants, and saves their settings.
+//!   [`service`] starts and stops them.
 //! - [`lineage`] finds a member's repository, and the files that it has [`inherited`] from an earlier version. A [`claim`] keeps
 //!   copies of the cluster out of it, and [`keys`] those who cannot open its files.
 //!

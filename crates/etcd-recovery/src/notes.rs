@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -84,6 +85,11 @@ impl Note {
         Note { index, time, revision: revision + i64::from(!made_revision), made_revision, what: Some(what) }
     }
 
+    /// Roughly the memory that it takes.
+    pub fn memory_bytes(&self) -> usize {
+        size_of::<Note>() + self.encoded_len()
+    }
+
     /// True if it is about leases, and false if it is about users and roles.
     pub fn is_of_leases(&self) -> bool {
         matches!(self.what, Some(What::Lease(_) | What::Leases(_)))
@@ -128,11 +134,15 @@ pub struct Found {
 pub struct Journal {
     host: Host,
     notes: Mutex<Vec<Note>>,
+    /// The memory that the notes after the statements take.
+    bytes: AtomicUsize,
+    /// Above this, they are replaced by new statements.
+    pub bytes_max: usize,
 }
 
 impl Journal {
-    pub fn new(host: &Host) -> Journal {
-        Journal { host: host.clone(), notes: Mutex::default() }
+    pub fn new(host: &Host, bytes_max: usize) -> Journal {
+        Journal { host: host.clone(), notes: Mutex::default(), bytes: AtomicUsize::new(0), bytes_max }
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<Note>> {
@@ -151,17 +161,26 @@ impl Journal {
     /// Adds what has happened since the last call.
     fn updated(&self, store: &Store) -> Result<MutexGuard<'_, Vec<Note>>, BackupError> {
         let mut notes = self.lock();
-        match store.reader().take_journal() {
-            Some(entries) if !notes.is_empty() && notes.len() + entries.len() <= NOTES_MAX => {
-                notes.extend(entries.into_iter().map(|entry| Note::of(entry, self.host.time_of_day_ms())));
+        if let Some(entries) = store.reader().take_journal().filter(|_| !notes.is_empty()) {
+            for entry in entries {
+                let note = Note::of(entry, self.host.time_of_day_ms());
+                self.bytes.fetch_add(note.memory_bytes(), Relaxed);
+                notes.push(note);
             }
-            // Also after a start, and after the member has received another one's state.
-            Some(_) | None => {
-                notes.clear();
-                *notes = statements(store, self.host.time_of_day_ms())?.into();
+            if notes.len() <= NOTES_MAX && self.bytes.load(Relaxed) <= self.bytes_max {
+                return Ok(notes);
             }
         }
+        // Also after a start, and after the member has received another one's state.
+        notes.clear();
+        self.bytes.store(0, Relaxed);
+        *notes = statements(store, self.host.time_of_day_ms())?.into();
         Ok(notes)
+    }
+
+    /// Adds what has happened, and returns the index of the newest note.
+    pub fn last_index(&self, store: &Store) -> Result<u64, BackupError> {
+        Ok(self.updated(store)?.last().map_or(0, |note| note.index))
     }
 
     /// The time of the first note on this revision that is after an index.

@@ -14,7 +14,7 @@ use crate::claim::{Claim, Standing};
 use crate::error::BackupError;
 use crate::keys;
 use crate::lineage::{self, Fit, Past};
-use crate::names::{RepositoryName, SegmentName, Timeline};
+use crate::names::{RepositoryName, SegmentName};
 use crate::notes::Note;
 use crate::repository::Repository;
 use crate::segment::{self, Encoded, Record};
@@ -32,8 +32,9 @@ const NOTES_MAX: usize = 4096;
 /// A file with notes replaces the one before it. This many stay, because a restore may be about to read one.
 const NOTE_FILES: usize = 16;
 
-struct Recorder<'s> {
-    shared: &'s BackupState,
+/// How far a recorder has come in its timeline.
+#[derive(Default)]
+pub struct Position {
     /// The last revision that needs no saving.
     saved: i64,
     /// The revision and the time of the newest backup at the takeover, which can be ahead of that.
@@ -44,6 +45,12 @@ struct Recorder<'s> {
     noted: u64,
     /// The newest files with notes.
     note_files: VecDeque<SegmentName>,
+}
+
+/// Writes the change log of one store.
+pub struct Recorder<'s> {
+    shared: &'s BackupState,
+    at: Position,
     written: Duration,
     /// When the claim was last found to hold.
     checked: Duration,
@@ -55,18 +62,7 @@ struct Recorder<'s> {
 
 /// Works until the member stops, and then saves the last changes.
 pub fn run(shared: &BackupState) {
-    let mut recorder = Recorder {
-        shared,
-        saved: 0,
-        backed_up: (0, 0),
-        notes: Vec::new(),
-        noted: 0,
-        note_files: VecDeque::new(),
-        written: shared.host.now(),
-        checked: shared.host.now(),
-        lost: None,
-        without_lineage: None,
-    };
+    let mut recorder = Recorder::at(shared, Position::default());
     let mut backoff = Backoff::default();
     while shared.pause(TICK) {
         match shared.duty() {
@@ -91,7 +87,30 @@ pub fn run(shared: &BackupState) {
     }
 }
 
-impl Recorder<'_> {
+impl<'s> Recorder<'s> {
+    /// Continues where an earlier recorder has stopped. A tenant has a recorder only while it has changes to save.
+    pub fn at(shared: &'s BackupState, at: Position) -> Recorder<'s> {
+        let now = shared.host.now();
+        Recorder { shared, at, written: now, checked: now, lost: None, without_lineage: None }
+    }
+
+    pub fn into_position(self) -> Position {
+        self.at
+    }
+
+    /// Writes all changes that wait. Returns true if the files then have everything up to this revision, and the notes
+    /// that follow it.
+    pub fn flush(&mut self, revision: i64) -> Result<bool, BackupError> {
+        while let Some(chosen) = self.shared.current() {
+            if !self.save(&chosen, true)? {
+                break;
+            }
+        }
+        let Some(chosen) = self.shared.current() else { return Ok(false) };
+        self.save_notes(&chosen, true)?;
+        Ok(self.at.saved >= revision && self.shared.current().is_some())
+    }
+
     fn age_of(&self, moment: Duration) -> Duration {
         self.shared.host.now().saturating_sub(moment)
     }
@@ -101,7 +120,7 @@ impl Recorder<'_> {
         let interval = self.shared.schedule.changes_interval;
         // An idle member looks, too. Otherwise a copy could take its directory, and remove its backups.
         let look_every = interval.map_or(Duration::from_secs(60), |interval| interval.max(Duration::from_secs(1)));
-        if (self.shared.doubts_claim.swap(false, Relaxed) || self.age_of(self.checked) >= look_every)
+        if (self.shared.log.doubts_claim.swap(false, Relaxed) || self.age_of(self.checked) >= look_every)
             && !self.holds(&chosen)?
         {
             return Ok(());
@@ -117,7 +136,7 @@ impl Recorder<'_> {
             return Ok(());
         };
         let goes_on = || self.shared.current().is_some_and(|now| now.timeline == chosen.timeline);
-        while self.saved < last && goes_on() {
+        while self.at.saved < last && goes_on() {
             if !self.save(&chosen, true)? {
                 self.shared.host.sleep(TICK / 10)?; // the watch has not delivered everything yet
             }
@@ -139,18 +158,19 @@ impl Recorder<'_> {
     /// Writes a segment if it is due or full. Returns true if more is waiting.
     fn save(&mut self, chosen: &Chosen, is_due: bool) -> Result<bool, BackupError> {
         // What is made up for ends a segment, so that a restore from that backup gets no note that was not known in time.
-        let (end, end_time) = Some(self.backed_up).filter(|(end, _)| self.saved < *end).unwrap_or((i64::MAX, u64::MAX));
-        let (records, is_full) = match self.shared.tail.after(self.saved) {
+        let (end, end_time) =
+            Some(self.at.backed_up).filter(|(end, _)| self.at.saved < *end).unwrap_or((i64::MAX, u64::MAX));
+        let (records, is_full) = match self.shared.log.tail.after(self.at.saved) {
             Next::Records(mut records, is_full) => {
                 let has_end = records.last().is_some_and(|last| last.revision >= end);
                 records.retain(|record| record.revision <= end);
                 (records, is_full || has_end)
             }
             Next::Missing(last, time) => {
-                match self.shared.past_records(self.saved + 1, last.min(end), time.min(end_time))? {
+                match self.shared.past_records(self.at.saved + 1, last.min(end), time.min(end_time))? {
                     Some(records) => (records.iter().map(Record::encoded).collect::<Vec<Encoded>>(), true),
                     None => {
-                        let problem = BackupError::ChangesCompacted(self.saved);
+                        let problem = BackupError::ChangesCompacted(self.at.saved);
                         self.shared.failed("there is a gap in the change log; taking a new backup", &problem);
                         return self.begin(chosen.duty, chosen.repository.clone(), chosen.claim).map(|()| false);
                     }
@@ -164,10 +184,10 @@ impl Recorder<'_> {
         if !(is_due || is_full) || !self.holds(chosen)? {
             return Ok(false);
         }
-        let notes = self.shared.journal.on(&self.shared.store, first.revision..=last.revision, &self.notes)?;
-        self.saved = segment::write(&chosen.repository, chosen.timeline, &records, notes)?.last;
-        self.shared.saved.store(self.saved, Relaxed);
-        self.notes.clear();
+        let notes = self.shared.log.journal.on(&self.shared.store, first.revision..=last.revision, &self.at.notes)?;
+        self.at.saved = segment::write(&chosen.repository, chosen.timeline, &records, notes)?.last;
+        self.shared.log.saved.store(self.at.saved, Relaxed);
+        self.at.notes.clear();
         self.has_written();
         Ok(is_full)
     }
@@ -175,11 +195,11 @@ impl Recorder<'_> {
     /// Writes the notes that no revision has followed yet, if there are new ones.
     fn save_notes(&mut self, chosen: &Chosen, is_due: bool) -> Result<(), BackupError> {
         let shared = self.shared;
-        let next = self.saved + 1;
+        let next = self.at.saved + 1;
         if shared.store.reader().revision() >= next {
             return Ok(()); // they go with that revision
         }
-        let Some(since) = shared.journal.first_after(&shared.store, self.noted, next)? else {
+        let Some(since) = shared.log.journal.first_after(&shared.store, self.at.noted, next)? else {
             shared.store.backups().pending_since_ms.store(0, Relaxed);
             return Ok(());
         };
@@ -187,20 +207,25 @@ impl Recorder<'_> {
         if !is_due || !self.holds(chosen)? {
             return Ok(());
         }
-        let mut notes = shared.journal.on(&shared.store, next..=next, &self.notes)?.notes;
+        let mut notes = shared.log.journal.on(&shared.store, next..=next, &self.at.notes)?.notes;
         notes.retain(|note| !note.made_revision);
-        let after = self.note_files.back().map_or(0, |name| name.until);
-        self.note_files.push_back(segment::write_notes(&chosen.repository, chosen.timeline, next, &notes, after)?);
-        self.noted = notes.iter().map(|note| note.index).fold(self.noted, u64::max);
-        self.notes = notes;
+        let after = self.at.note_files.back().map_or(0, |name| name.until);
+        self.at.note_files.push_back(segment::write_notes(&chosen.repository, chosen.timeline, next, &notes, after)?);
+        self.at.noted = notes.iter().map(|note| note.index).fold(self.at.noted, u64::max);
+        self.at.notes = notes;
         self.has_written();
-        if self.notes.iter().filter(|note| note.is_of_leases()).count() > NOTES_MAX {
-            self.notes.retain(|note| !note.is_of_leases());
-            shared.journal.restate();
+        if self.at.notes.iter().filter(|note| note.is_of_leases()).count() > NOTES_MAX {
+            self.at.notes.retain(|note| !note.is_of_leases());
+            shared.log.journal.restate();
+        }
+        if self.at.notes.iter().map(Note::memory_bytes).sum::<usize>() > shared.log.journal.bytes_max {
+            // A tenant must not fill the memory by changing its roles over and over without making a revision.
+            self.at.notes.clear();
+            shared.log.journal.restate();
         }
         // The last notes on an earlier revision are in a segment now.
-        if self.note_files.len() > NOTE_FILES
-            && let Some(old) = self.note_files.pop_front()
+        if self.at.note_files.len() > NOTE_FILES
+            && let Some(old) = self.at.note_files.pop_front()
         {
             let _ = chosen.repository.destination.remove(&chosen.repository.segment_path(&old)); // if it stays, it expires
         }
@@ -265,7 +290,8 @@ impl Recorder<'_> {
         self.go_on(duty, repository, None, past)
     }
 
-    fn go_on(
+    /// Continues the timeline that `past` ends with, or else begins a new one.
+    pub fn go_on(
         &mut self,
         duty: Duty,
         repository: Repository,
@@ -277,9 +303,9 @@ impl Recorder<'_> {
         let Some((timeline, chain)) = chain.and_then(|chain| Some((chain.base.name.timeline?, chain))) else {
             return self.begin(duty, repository, claim);
         };
-        self.backed_up = (chain.base.name.revision, chain.base.name.time);
+        self.at.backed_up = (chain.base.name.revision, chain.base.name.time);
         let chain = unfinished.unwrap_or(chain);
-        self.notes = match chain.notes.map(|name| segment::read(&repository, &name)) {
+        self.at.notes = match chain.notes.map(|name| segment::read(&repository, &name)) {
             Some(Ok(records)) => records.into_iter().flat_map(|record| record.notes).collect(),
             Some(Err(error)) => {
                 tracing::warn!(%error, "cannot continue the existing change log; starting a new one");
@@ -288,28 +314,28 @@ impl Recorder<'_> {
             None => Vec::new(),
         };
         if !has_all_notes {
-            self.shared.journal.restate();
+            self.shared.log.journal.restate();
         }
         for (_, path) in repository.segments()?.unfinished.iter().filter(|(name, _)| name.timeline == timeline) {
             let _ = repository.destination.remove(path); // if it stays, it expires with the other changes
         }
-        self.saved = chain.last();
-        self.shared.saved.store(self.saved, Relaxed);
-        self.noted = self.notes.iter().map(|note| note.index).max().unwrap_or(0);
-        self.note_files = chain.notes.into_iter().collect();
+        self.at.saved = chain.last();
+        self.shared.log.saved.store(self.at.saved, Relaxed);
+        self.at.noted = self.at.notes.iter().map(|note| note.index).max().unwrap_or(0);
+        self.at.note_files = chain.notes.into_iter().collect();
         *self.shared.chosen() = Some(Chosen { duty, repository, claim, timeline });
         Ok(())
     }
 
     fn begin(&mut self, duty: Duty, mut repository: Repository, claim: Option<Claim>) -> Result<(), BackupError> {
-        let timeline = Timeline { founder: self.shared.incarnations()?[0], random: self.shared.random() };
+        let timeline = self.shared.new_timeline()?;
         Arc::make_mut(&mut repository.inherited).proven.insert(timeline);
         // The backup that follows has all of this.
         let reader = self.shared.store.reader();
-        (self.noted, self.saved) = (reader.applied().0, reader.revision());
-        self.shared.saved.store(self.saved, Relaxed);
-        self.notes.clear();
-        self.note_files.clear();
+        (self.at.noted, self.at.saved) = (reader.applied().0, reader.revision());
+        self.shared.log.saved.store(self.at.saved, Relaxed);
+        self.at.notes.clear();
+        self.at.note_files.clear();
         *self.shared.chosen() = Some(Chosen { duty, repository, claim, timeline });
         Ok(())
     }

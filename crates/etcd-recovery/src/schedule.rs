@@ -73,7 +73,7 @@ impl Subject for Member<'_> {
 
     fn find_gap(&self, (chosen, newest): &Self::Backup) -> Result<Option<BackupError>, BackupError> {
         // This is read before the files are listed, so they must reach it.
-        let saved = self.shared.saved.load(Relaxed);
+        let saved = self.shared.log.saved.load(Relaxed);
         let reached = Chain::of(*newest, &chosen.repository.segments()?.whole).last();
         // `saved` may be that of another timeline by now.
         let is_current = || self.shared.current().is_some_and(|now| now.timeline == chosen.timeline);
@@ -179,7 +179,7 @@ impl Member<'_> {
 
     fn holds(&self, chosen: &Chosen) -> Result<bool, BackupError> {
         let holds = chosen.standing()? == Standing::Held;
-        self.shared.doubts_claim.fetch_or(!holds, Relaxed);
+        self.shared.log.doubts_claim.fetch_or(!holds, Relaxed);
         Ok(holds)
     }
 }

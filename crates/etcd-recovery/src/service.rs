@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use kontiki_backups::scheduler::Schedule;
 use kontiki_backups::{Host, Interrupted, time};
 use kontiki_store::Store;
 use tokio::sync::mpsc;
@@ -29,19 +30,21 @@ impl BackupService {
         store.backups().interval_ms.store(time::milliseconds(schedule.interval), Relaxed);
         let (alive, ended) = mpsc::channel(1);
         let service = BackupService { shared: Arc::new(BackupState::new(host, settings, store)), ended };
-        let spawn = |name: &str, work: fn(&BackupState)| {
-            let shared = Arc::clone(&service.shared);
+        let spawn = |name: &str, work: Box<dyn FnOnce() + Send>| {
             let alive = alive.clone();
             let run = move || {
-                work(&shared);
-                drop(shared);
+                work();
                 drop(alive);
             };
             service.shared.host.threads.spawn(name, Box::new(run))
         };
-        spawn("backup-changes", recorder::run)?;
-        spawn("backup", schedule::run)?;
-        spawn("backup-tenants", |shared| tenants::run(shared))?;
+        let shared = Arc::clone(&service.shared);
+        spawn("backup-changes", Box::new(move || recorder::run(&shared)))?;
+        let shared = Arc::clone(&service.shared);
+        spawn("backup", Box::new(move || schedule::run(&shared)))?;
+        for (name, work) in tenants::threads(service.shared.clone()) {
+            spawn(name, work)?;
+        }
         tracing::info!(
             to = schedule.destination.show(""),
             interval = ?schedule.interval,
@@ -55,8 +58,9 @@ impl BackupService {
         let shared = Arc::clone(&self.shared);
         async move {
             if shared.schedule.changes_interval.is_some() {
-                let follow =
-                    async { tokio::join!(shared.tail.follow(&shared.store), shared.journal.follow(&shared.store)) };
+                let follow = async {
+                    tokio::join!(shared.log.tail.follow(&shared.store), shared.log.journal.follow(&shared.store))
+                };
                 drop(shared.host.unless_stopped(follow).await);
             }
         }
@@ -75,5 +79,47 @@ impl Drop for BackupService {
     fn drop(&mut self) {
         self.shared.stopping.send_replace(true);
         self.shared.host.stop();
+    }
+}
+
+impl tenants::Member for BackupState {
+    fn id(&self) -> u64 {
+        self.store.status().member_id
+    }
+
+    fn cluster(&self) -> Option<(u64, u64)> {
+        Some((self.store.status().cluster_id, self.lineage()?))
+    }
+
+    fn process(&self) -> &Host {
+        &self.host
+    }
+
+    fn schedule(&self) -> &Schedule {
+        &self.schedule
+    }
+
+    fn tenants(&self) -> Option<Arc<kontiki_store::tenants::Host>> {
+        self.store.tenants()?.running()
+    }
+
+    fn by_all(&self) -> bool {
+        self.by_all
+    }
+
+    fn other_writers(&self) -> Vec<u64> {
+        BackupState::other_writers(self)
+    }
+
+    fn is_stopping(&self) -> bool {
+        BackupState::is_stopping(self)
+    }
+
+    fn pause(&self, time: Duration) -> bool {
+        BackupState::pause(self, time)
+    }
+
+    fn failed(&self, what: &str, problem: &dyn std::fmt::Display) {
+        BackupState::failed(self, what, problem);
     }
 }

@@ -19,6 +19,8 @@ use crate::tail::Tail;
 
 /// How often the threads look for work.
 pub const TICK: Duration = Duration::from_millis(100);
+/// The memory for the newest changes of the default tenant.
+const TAIL_BYTES: usize = 32 << 20;
 
 /// Where and when a member makes backups.
 #[derive(Clone, Debug)]
@@ -39,6 +41,16 @@ pub struct BackupState {
     pub by_all: bool,
     /// When it began to look after backups.
     pub started_ms: u64,
+    /// What it has in memory of the change log.
+    pub log: Arc<ChangeLog>,
+    /// The tenant whose store this is, unless it is the default tenant.
+    pub tenant: Option<Arc<kontiki_store::tenants::Record>>,
+    /// True when the member stops.
+    pub stopping: watch::Sender<bool>,
+}
+
+/// The part of a change log that is in memory. It does not refer to its store, so it does not keep a tenant open.
+pub struct ChangeLog {
     /// The newest changes.
     pub tail: Tail,
     /// The newest changes of users, roles and leases.
@@ -49,8 +61,19 @@ pub struct BackupState {
     pub saved: AtomicI64,
     /// True if the claim should be checked at once.
     pub doubts_claim: AtomicBool,
-    /// True when the member stops.
-    pub stopping: watch::Sender<bool>,
+}
+
+impl ChangeLog {
+    /// The limits are those of the [`Tail`] and the [`Journal`].
+    pub fn new(host: &Host, tail_bytes_max: usize, note_bytes_max: usize) -> ChangeLog {
+        ChangeLog {
+            tail: Tail::new(host, tail_bytes_max),
+            journal: Journal::new(host, note_bytes_max),
+            chosen: Mutex::default(),
+            saved: AtomicI64::default(),
+            doubts_claim: AtomicBool::default(),
+        }
+    }
 }
 
 /// An unbroken time in which this member is responsible for the backups: its term as the leader, or zero for always.
@@ -83,11 +106,8 @@ impl BackupState {
             schedule: settings.schedule.clone(),
             by_all: settings.by_all,
             started_ms: host.time_of_day_ms(),
-            tail: Tail::new(&host),
-            journal: Journal::new(&host),
-            chosen: Mutex::default(),
-            saved: AtomicI64::default(),
-            doubts_claim: AtomicBool::default(),
+            log: Arc::new(ChangeLog::new(&host, TAIL_BYTES, usize::MAX)),
+            tenant: None,
             stopping: watch::Sender::default(),
             host,
         }
@@ -112,14 +132,19 @@ impl BackupState {
 
     /// The current duty, if this member has one.
     pub fn duty(&self) -> Option<Duty> {
-        let leadership = *self.store.leadership().borrow();
-        let duty = if self.by_all { Some(0) } else { leadership.is_leader.then_some(leadership.term) };
-        duty.filter(|_| *self.store.caught_up().borrow())
+        BackupState::duty_in(&self.store, self.by_all)
+    }
+
+    /// The same for any store.
+    pub fn duty_in(store: &Store, by_all: bool) -> Option<Duty> {
+        let leadership = *store.leadership().borrow();
+        let duty = if by_all { Some(0) } else { leadership.is_leader.then_some(leadership.term) };
+        duty.filter(|_| *store.caught_up().borrow())
     }
 
     /// The last choice.
     pub fn chosen(&self) -> MutexGuard<'_, Option<Chosen>> {
-        self.chosen.lock().unwrap_or_else(PoisonError::into_inner)
+        self.log.chosen.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The last choice, if it was made in this duty and for this lineage.
@@ -137,6 +162,15 @@ impl BackupState {
     /// The random numbers of the members' data directories, beginning with this member's.
     pub fn incarnations(&self) -> Result<Vec<u64>, BackupError> {
         self.host.wait(self.store.incarnations())?.ok_or(BackupError::NotTakingPart)
+    }
+
+    /// A timeline that no other cluster has.
+    pub fn new_timeline(&self) -> Result<Timeline, BackupError> {
+        let founder = match &self.tenant {
+            Some(tenant) => tenant.id,
+            None => self.incarnations()?[0],
+        };
+        Ok(Timeline { founder, random: self.random() })
     }
 
     /// Revisions that the member still has, for at most one segment. None if the first one is compacted.
@@ -169,45 +203,8 @@ impl BackupState {
     pub fn failed(&self, what: &str, problem: &dyn std::fmt::Display) {
         if !self.is_stopping() {
             self.store.backups().failures.fetch_add(1, Relaxed);
-            tracing::warn!(error = %problem, "{what}");
+            let tenant = self.tenant.as_ref().map(|tenant| tenant.name.as_str());
+            tracing::warn!(tenant, error = %problem, "{what}");
         }
-    }
-}
-
-impl crate::tenants::Member for BackupState {
-    fn id(&self) -> u64 {
-        self.store.status().member_id
-    }
-
-    fn process(&self) -> &Host {
-        &self.host
-    }
-
-    fn schedule(&self) -> &Schedule {
-        &self.schedule
-    }
-
-    fn tenants(&self) -> Option<Arc<kontiki_store::tenants::Host>> {
-        self.store.tenants()?.running()
-    }
-
-    fn by_all(&self) -> bool {
-        self.by_all
-    }
-
-    fn other_writers(&self) -> Vec<u64> {
-        BackupState::other_writers(self)
-    }
-
-    fn is_stopping(&self) -> bool {
-        BackupState::is_stopping(self)
-    }
-
-    fn pause(&self, time: Duration) -> bool {
-        BackupState::pause(self, time)
-    }
-
-    fn failed(&self, what: &str, problem: &dyn std::fmt::Display) {
-        BackupState::failed(self, what, problem);
     }
 }

@@ -5,13 +5,11 @@ use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use kontiki_backups::Host;
-use kontiki_kv::{Event, KeyRange};
-use kontiki_store::{Store, WatchCreate, WatchKind};
+use kontiki_kv::{Event, KeyRange, Reader};
+use kontiki_store::{Store, WatchCreate, WatchKind, WatchStream};
 
 use crate::segment::{Encoded, Record, SEGMENT_BYTES};
 
-/// The oldest records are dropped above this many bytes.
-const TAIL_BYTES: usize = 32 << 20;
 /// The memory for a record, besides its bytes.
 const OVERHEAD: usize = 96;
 
@@ -19,6 +17,8 @@ const OVERHEAD: usize = 96;
 #[derive(Debug)]
 pub struct Tail {
     host: Host,
+    /// The oldest records are dropped above this many bytes.
+    bytes_max: usize,
     records: Mutex<Records>,
 }
 
@@ -30,6 +30,15 @@ struct Records {
     bytes: usize,
 }
 
+impl Records {
+    fn drop_oldest(&mut self) {
+        if let Some(old) = self.records.pop_front() {
+            self.bytes -= old.bytes.len() + OVERHEAD;
+            self.floor = Some((old.revision, old.time));
+        }
+    }
+}
+
 /// What comes after a revision.
 pub enum Next {
     /// These records, which may be none. The flag is true if they fill a segment.
@@ -39,8 +48,8 @@ pub enum Next {
 }
 
 impl Tail {
-    pub fn new(host: &Host) -> Tail {
-        Tail { host: host.clone(), records: Mutex::default() }
+    pub fn new(host: &Host, bytes_max: usize) -> Tail {
+        Tail { host: host.clone(), bytes_max, records: Mutex::default() }
     }
 
     fn lock(&self) -> MutexGuard<'_, Records> {
@@ -66,13 +75,22 @@ impl Tail {
         let mut tail = self.lock();
         tail.bytes += record.bytes.len() + OVERHEAD;
         tail.records.push_back(record);
-        while tail.bytes > TAIL_BYTES
-            && tail.records.len() > 1
-            && let Some(old) = tail.records.pop_front()
-        {
-            tail.bytes -= old.bytes.len() + OVERHEAD;
-            tail.floor = Some((old.revision, old.time));
+        while tail.bytes > self.bytes_max && tail.records.len() > 1 {
+            tail.drop_oldest();
         }
+    }
+
+    /// Drops the oldest records for as long as they meet a condition.
+    pub fn forget(&self, is_obsolete: impl Fn(&Encoded) -> bool) {
+        let mut tail = self.lock();
+        while tail.records.front().is_some_and(&is_obsolete) {
+            tail.drop_oldest();
+        }
+    }
+
+    /// True if the records should be saved before further ones displace them.
+    pub fn is_filling(&self) -> bool {
+        self.lock().bytes > self.bytes_max / 4
     }
 
     /// Watches all keys, and never returns.
@@ -80,24 +98,42 @@ impl Tail {
         let _ = store.caught_up().wait_for(|caught_up| *caught_up).await; // after an error the member stops anyway
         loop {
             let mut stream = store.watch_stream();
-            let revision = store.reader().revision();
-            *self.lock() = Records { floor: Some((revision, self.host.time_of_day_ms())), ..Records::default() };
-            let range = KeyRange { key: "\0".into(), range_end: "\0".into() };
-            stream.create(WatchCreate { range, start_revision: revision + 1, ..WatchCreate::default() });
-            loop {
-                match stream.next().await.kind {
-                    WatchKind::Events(events) => {
-                        let events: Vec<&Event> = events.iter().map(|event| &**event).collect();
-                        let records = Record::all_of(&events, &store.reader(), self.host.time_of_day_ms(), false);
-                        records.iter().for_each(|record| self.push(record.encoded()));
-                        tokio::task::yield_now().await;
-                    }
-                    WatchKind::Created | WatchKind::Progress => {}
-                    // The recorder notices what is missing.
-                    WatchKind::Canceled { .. } | WatchKind::Rejected(_) => break,
-                }
-            }
-            self.host.pause(std::time::Duration::from_millis(100)).await;
+            self.begin(&mut stream, store.reader().revision());
+            self.receive(stream, || Some(store.reader()), || false).await;
         }
+    }
+
+    /// Lets the records begin after this revision, and creates the watch for them.
+    pub fn begin(&self, stream: &mut WatchStream, revision: i64) {
+        *self.lock() = Records { floor: Some((revision, self.host.time_of_day_ms())), ..Records::default() };
+        let range = KeyRange { key: "\0".into(), range_end: "\0".into() };
+        stream.create(WatchCreate { range, start_revision: revision + 1, ..WatchCreate::default() });
+    }
+
+    /// Keeps the events of that watch, and returns when it should be created again. `is_late` says whether events may
+    /// be much older than their arrival.
+    pub async fn receive(
+        &self,
+        mut stream: WatchStream,
+        reader: impl Fn() -> Option<Reader>,
+        is_late: impl Fn() -> bool,
+    ) {
+        loop {
+            match stream.next().await.kind {
+                WatchKind::Events(events) => {
+                    let events: Vec<&Event> = events.iter().map(|event| &**event).collect();
+                    let time = self.host.time_of_day_ms();
+                    let Some(records) = reader().map(|reader| Record::all_of(&events, &reader, time, is_late())) else {
+                        break;
+                    };
+                    records.iter().for_each(|record| self.push(record.encoded()));
+                    tokio::task::yield_now().await;
+                }
+                WatchKind::Created | WatchKind::Progress => {}
+                // The recorder notices what is missing.
+                WatchKind::Canceled { .. } | WatchKind::Rejected(_) => break,
+            }
+        }
+        self.host.pause(std::time::Duration::from_millis(100)).await;
     }
 }

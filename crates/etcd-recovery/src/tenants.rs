@@ -1,59 +1,63 @@
-//! The scheduled backups of tenants. Each has a directory `tenants/NAME`, which looks like the destination of a cluster. The leader
-//! of a tenant makes its backups, one tenant after the other. Changes between backups are not saved.
+//! The backups of tenants. Each has a directory `tenants/NAME`, which looks like the destination of a cluster. The leader
+//! of a tenant takes its scheduled backups, one tenant after the other.
 //!
-//! A copy of the cluster has the same tenant IDs. Whichever of the two first finds a backup with a [token](BackupTokens)
-//! that it has not issued moves to a new branch directory, so neither expires or restores the other's backups.
+//! - [`directories`] keeps the files of a cluster apart from those of its copies.
+//! - [`change_logs`] saves the changes between the backups, for as long as a tenant is open.
+//! - [`settings_writer`] saves the list of tenants with their [`settings`].
+//! - For a restore, [`choice`] finds a tenant's backup, and [`restore`] adds the changes and the settings.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_backups::destination::{Destination, Subdirectory};
 use kontiki_backups::retention::Retention;
 use kontiki_backups::scheduler::{Schedule, Scheduler, Subject, Survey, Task};
-use kontiki_store::tenants::{BackupToken, BackupTokens, Host, Record, State};
+use kontiki_store::tenants::{Host, Record, State};
 
 use crate::bug::{self, planted};
 use crate::error::BackupError;
-use crate::names::{BackupName, Branch, RepositoryName, Timeline};
-use crate::repository::{Backup, Backups, RECEIPT, Repository};
+use crate::names::BackupName;
+use crate::plan::Chain;
+use crate::repository::{Backup, Backups, Repository};
 use crate::retention::{self, Expiry};
 use crate::save::{self, Snapshot};
 
+mod change_logs;
 mod choice;
+mod directories;
+mod member;
 mod monitored;
+pub mod restore;
+pub mod settings;
+mod settings_writer;
 
+use change_logs::{Activity, ChangeLogs};
 pub use choice::{Candidate, ChoiceError, Origin, Owner, TenantBackups};
+pub use directories::directory;
+use directories::{Directories, Selected};
+pub use member::Member;
 
 /// How often the member goes through its tenants.
 const ROUND: Duration = Duration::from_secs(1);
 
-/// Bounds the search for a token, which the backups of release 0.1.2 lack altogether.
-const RECEIPTS_READ_MAX: usize = 3;
+/// The name and the work of a thread, which returns when the member stops.
+pub type Thread = (&'static str, Box<dyn FnOnce() + Send>);
 
-/// The directory of a tenant at a destination.
-pub fn directory(name: &str) -> String {
-    format!("tenants/{name}")
+/// The threads that back up the tenants of a member. They are separate, so that a large backup delays neither the
+/// change logs nor the settings.
+pub fn threads(member: Arc<dyn Member>) -> [Thread; 3] {
+    let logs = Arc::new(ChangeLogs::new(Arc::clone(&member)));
+    let of_backups = Arc::clone(&logs);
+    [
+        ("backup-tenants", Box::new(move || run(&*of_backups.member, &of_backups))),
+        ("backup-tenant-logs", Box::new(move || logs.run())),
+        ("backup-settings", Box::new(move || settings_writer::run(&*member))),
+    ]
 }
 
-/// The member in which the backups of tenants are made.
-pub trait Member {
-    fn id(&self) -> u64;
-    fn process(&self) -> &kontiki_backups::Host;
-    fn schedule(&self) -> &Schedule;
-    /// None until the cluster has tenants.
-    fn tenants(&self) -> Option<Arc<Host>>;
-    /// True if the member also makes the backups of tenants that it does not lead.
-    fn by_all(&self) -> bool;
-    /// The members whose backups this one must not remove.
-    fn other_writers(&self) -> Vec<u64>;
-    fn is_stopping(&self) -> bool;
-    /// Waits for some time. Returns false, and at once, when the member stops.
-    fn pause(&self, time: Duration) -> bool;
-    /// Logs and counts a failure.
-    fn failed(&self, what: &str, problem: &dyn std::fmt::Display);
-}
+/// `None` unless this member takes the tenant's backups. The scheduler looks at the destination whenever this changes.
+type Role = Option<Activity>;
 
 #[derive(Clone, Copy)]
 struct Saved {
@@ -64,7 +68,7 @@ struct Saved {
 
 /// What this member remembers about the backups of a tenant.
 struct Known {
-    scheduler: Scheduler<bool>,
+    scheduler: Scheduler<Role>,
     /// The last backup that this member has made.
     saved: Cell<Option<Saved>>,
     /// The name under which it is served. `None` while it is deleted.
@@ -73,8 +77,9 @@ struct Known {
     is_revived: Cell<bool>,
 }
 
-/// Works until the member stops.
-pub fn run(member: &dyn Member) {
+/// Takes the scheduled backups until the member stops.
+fn run(member: &dyn Member, logs: &ChangeLogs) {
+    // Otherwise the scheduler would keep listing the change logs of dormant tenants, to look for gaps.
     let schedule = Schedule { changes_interval: None, ..member.schedule().clone() };
     let mut known: BTreeMap<u64, Known> = BTreeMap::new();
     while member.pause(ROUND) {
@@ -97,21 +102,16 @@ pub fn run(member: &dyn Member) {
             }
             if name.is_some() {
                 let Known { scheduler, saved, is_revived, .. } = tenant;
-                let subject = Tenant { member, host: &host, record, saved, is_revived };
+                let subject = Tenant { member, logs, host: &host, record, saved, is_revived };
                 scheduler.poll(&monitored::Monitored { host: &host, id: subject.record.id, subject });
             }
         }
     }
 }
 
-/// The token of the newest backup that has a readable one. A corrupt receipt must not stop the backups.
-fn newest_token(repository: &Repository, backups: &Backups) -> Option<BackupToken> {
-    let scheduled = backups.good.iter().rev().filter(|backup| backup.name.timeline.is_some());
-    scheduled.take(RECEIPTS_READ_MAX).find_map(|backup| save::token(repository, &backup.name).ok().flatten())
-}
-
 struct Tenant<'s> {
     member: &'s dyn Member,
+    logs: &'s ChangeLogs,
     host: &'s Arc<Host>,
     record: Arc<Record>,
     saved: &'s Cell<Option<Saved>>,
@@ -119,109 +119,78 @@ struct Tenant<'s> {
 }
 
 impl Tenant<'_> {
-    fn destination(&self) -> Arc<dyn Destination> {
-        Arc::new(Subdirectory::new(&self.member.schedule().destination, &directory(&self.record.name)))
+    fn directories(&self) -> Directories<'_> {
+        Directories { member: self.member, host: self.host, record: &self.record }
     }
 
-    fn tokens(&self) -> BackupTokens {
-        self.host.backup_tokens(self.record.id)
+    fn is_responsible(&self) -> bool {
+        self.member.by_all() || self.host.replica(self.record.id).leader == Some(self.member.id())
     }
 
-    fn repository(&self, number: u32) -> Repository {
-        // The ID of a tenant is never used again, so it also names its one lineage.
-        let id = self.record.id;
-        Repository::new(
-            &self.destination(),
-            RepositoryName { cluster: id, branch: Some(Branch { lineage: id, number }) },
-        )
+    fn open(&self) -> Result<kontiki_store::tenants::Tenant, BackupError> {
+        Ok(self.member.process().wait(self.host.visit(Arc::clone(&self.record)))??)
     }
 
-    /// Whether a directory whose newest backup has this token belongs to another copy of the cluster.
-    fn is_taken(&self, newest: Option<BackupToken>) -> bool {
-        newest.is_some_and(|token| self.tokens().is_foreign(token))
-    }
-
-    /// Chooses the directory for the next backup, and commits that choice together with the backup's token.
-    fn prepare(&self) -> Result<Option<(Repository, Option<BackupToken>)>, BackupError> {
-        let process = self.member.process();
-        let id = self.record.id;
-        let mut branch = self.tokens().branch;
-        let repository = self.repository(branch);
-        let backups = repository.backups()?;
-        let newest = newest_token(&repository, &backups);
-        // After this, the member knows the token of every listed backup that this cluster has written.
-        process.wait(self.host.catch_up())?.map_err(|error| BackupError::Source(Box::new(error)))?;
-        if self.tokens().branch != branch {
-            return Ok(None);
+    /// Compares the change log with the tenant, which had `revision` before `backups` were listed. Returns true if the
+    /// change log needs a new backup to start from.
+    fn check_change_log(&self, repository: &Repository, backups: &Backups, revision: i64) -> Result<bool, BackupError> {
+        if self.member.schedule().changes_interval.is_none() {
+            return Ok(false);
         }
-        let is_taken = self.is_taken(newest);
-        if is_taken {
-            branch = Branch::after(id, &Repository::branches(&self.destination(), id, id)?).number;
-        } else {
-            self.tidy(&repository, &backups)?;
-        }
-        let token = match process.wait(self.host.issue_backup_token(id, branch))? {
-            Ok(token) => Some(token),
-            Err(error) if is_taken => return Err(BackupError::Source(Box::new(error))),
-            // Backups matter most when the members' disks are full, and the tenant directory accepts no writes then.
-            Err(error) => {
-                tracing::debug!(%error, tenant = self.record.name, "cannot commit a backup token; continuing without");
-                None
+        let Some(base) = backups.good.iter().rfind(|backup| backup.name.timeline.is_some()) else { return Ok(true) };
+        let id = self.record.id;
+        let activity = self.logs.activity(id);
+        if let Some(timeline) = activity.timeline_in(repository) {
+            // A restore starts from the newest backup. Members that all write may each have a timeline, though.
+            let bases = if self.member.by_all() { &backups.good[..] } else { std::slice::from_ref(base) };
+            if !bases.iter().any(|backup| backup.name.timeline == Some(timeline)) {
+                return Ok(true);
             }
-        };
-        let chosen = self.repository(self.tokens().branch);
-        if is_taken {
-            tracing::warn!(
-                tenant = self.record.name,
-                from = repository.show(),
-                to = chosen.show(),
-                "the tenant's newest backup was written by a copy of this cluster, or before a forced recovery; \
-                 continuing in a new backup directory"
-            );
+            self.logs.note_backup(id, timeline);
         }
-        Ok(Some((chosen, token)))
-    }
-
-    /// Checks that this member's key fits the existing backups, and removes incomplete ones.
-    fn tidy(&self, repository: &Repository, backups: &Backups) -> Result<(), BackupError> {
-        let mut receipts = backups.good.iter().rev().map(|backup| repository.backup_path(&backup.name, RECEIPT));
-        repository.destination.check_key(&mut receipts)?;
-        let now = self.member.process().time_of_day_ms();
-        // A destination that refuses deletions must still get new backups.
-        if let Err(error) = retention::clean(repository, backups, Some(self.member.id()), now) {
-            tracing::warn!(%error, tenant = self.record.name, "cannot remove an incomplete backup");
+        if base.name.revision >= revision || self.logs.will_save(id, revision) {
+            return Ok(false);
         }
-        Ok(())
+        let chain = Chain::of(*base, &repository.segments()?.whole);
+        if chain.beyond.is_none() && chain.last() < revision {
+            // The tenant became dormant before its last changes were saved, or their file has been lost.
+            let _open = self.open()?;
+            self.logs.take_over_again(id);
+        }
+        Ok(chain.beyond.is_some())
     }
 }
 
 impl Subject for Tenant<'_> {
     type Backup = Backup;
     type Error = BackupError;
-    /// True if this member makes the tenant's backups.
-    type Role = bool;
+    type Role = Role;
 
-    fn role(&self) -> bool {
-        self.member.by_all() || self.host.replica(self.record.id).leader == Some(self.member.id())
+    fn role(&self) -> Role {
+        self.is_responsible().then(|| self.logs.activity(self.record.id))
     }
 
     fn survey(&self) -> Result<Survey<Backup>, BackupError> {
-        if !self.role() {
+        if !self.is_responsible() {
             return Ok(Survey::Standby);
         }
         if self.is_revived.get() {
             return Ok(Survey::NoBackup);
         }
-        let repository = self.repository(self.tokens().branch);
+        let revision = self.host.replica(self.record.id).revision;
+        let repository = self.directories().current();
         let backups = repository.backups()?;
         // Otherwise the backups of a copy would postpone this cluster's own indefinitely.
         let is_own = self.saved.get().is_some_and(|saved| backups.good.last().is_some_and(|it| it.name == saved.name));
-        if !is_own && self.is_taken(newest_token(&repository, &backups)) {
+        if !is_own && self.directories().has_foreign_backup(&repository, &backups) {
             return Ok(Survey::NoBackup);
         }
         let counts =
             |name: &BackupName| name.timeline.is_some() && (!self.member.by_all() || name.member == self.member.id());
         let Some(backup) = repository.newest_whole(&backups, counts) else { return Ok(Survey::NoBackup) };
+        if self.check_change_log(&repository, &backups, revision)? {
+            return Ok(Survey::NoBackup);
+        }
         let age = Duration::from_millis(backup.name.time.abs_diff(self.member.process().time_of_day_ms()));
         // A tenant in which nothing has happened is not woken. Its last backup stays, because only a new one lets it expire.
         let applied = self.host.replica(self.record.id).last_command;
@@ -238,14 +207,38 @@ impl Subject for Tenant<'_> {
 
     fn back_up(&self) -> Result<Option<Backup>, BackupError> {
         let member = self.member;
-        let Some((repository, token)) = self.prepare()? else { return Ok(None) };
-        let open = member.process().wait(self.host.visit(Arc::clone(&self.record)))?;
-        let open = open.map_err(|error| BackupError::Source(Box::new(error)))?;
+        let id = self.record.id;
+        // A backup in another timeline than the one that the change log is about to choose would have to be repeated.
+        if self.logs.is_starting(id) {
+            return Ok(None);
+        }
+        let open = self.open()?;
         open.store().check_agreement().map_err(BackupError::Diverged)?;
+        let state = self.directories().state(open.store(), None);
+        let Some(Selected { repository, token, past }) = self.directories().select(&state)? else { return Ok(None) };
+        // Backups matter most when the members' disks are full, and the tenant directory accepts no writes then.
+        let token = token
+            .inspect_err(|error| {
+                tracing::debug!(%error, tenant = self.record.name, "cannot commit a backup token; continuing without");
+            })
+            .ok();
+        // A destination that refuses deletions must still get new backups.
+        let now = member.process().time_of_day_ms();
+        if let Err(error) = retention::clean(&repository, &repository.backups()?, Some(member.id()), now) {
+            tracing::warn!(%error, tenant = self.record.name, "cannot remove an incomplete backup");
+        }
+        // Before the snapshot, which must not be older than the beginning of its timeline.
+        let recorded = self.logs.activity(id).timeline_in(&repository);
         let mut stream = member.process().wait(open.store().snapshot_stream())?.map_err(BackupError::NoSnapshot)?;
         let header = *stream.header();
-        let timeline = Some(Timeline { founder: self.record.id, random: 0 });
-        let snapshot = Snapshot { header, estimate: stream.estimated_bytes(), timeline, last_change: None, token };
+        let complete = past.and_then(|past| past.chain).filter(|chain| chain.last() == header.revision);
+        let timeline = match recorded.or(complete.and_then(|chain| chain.base.name.timeline)) {
+            Some(timeline) => timeline,
+            None => state.new_timeline()?,
+        };
+        let last_change = state.fingerprint(header.revision)?;
+        let estimate = stream.estimated_bytes();
+        let snapshot = Snapshot { header, estimate, timeline: Some(timeline), last_change, token };
         let backup = save::save(&repository, &snapshot, &mut save::blobs(&mut stream, &|| member.is_stopping()))?;
         self.saved.set(Some(Saved { name: backup.name, index: header.index }));
         self.is_revived.set(false);
@@ -257,7 +250,7 @@ impl Subject for Tenant<'_> {
     fn expire(&self, rule: Retention, newest: &Backup) -> Result<(), BackupError> {
         let expiry = Expiry { rule, scheduled: true, by_all: self.member.by_all() };
         let now = self.member.process().time_of_day_ms();
-        let repository = self.repository(self.tokens().branch);
+        let repository = self.directories().current();
         expiry.apply(&repository, &newest.name, &self.member.other_writers(), now).map(drop)
     }
 
@@ -273,32 +266,5 @@ impl Subject for Tenant<'_> {
             Task::Expiry => "cannot remove a tenant's expired backups",
         };
         failure.inspect(|problem| self.member.failed(what, &format_args!("{name}: {problem}")));
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used)]
-
-    use kontiki_backups::destination::Memory;
-
-    use super::*;
-    use crate::repository::SNAPSHOT;
-
-    #[test]
-    fn receipts_that_are_corrupt_or_cannot_be_read_are_passed_over() {
-        let destination: Arc<dyn Destination> = Arc::new(Memory::default());
-        let name = RepositoryName { cluster: 1, branch: Some(Branch { lineage: 1, number: 1 }) };
-        let repository = Repository::new(&destination, name);
-        for (number, receipt) in [(1, r#"{"token":{"serial":1,"nonce":7}}"#), (2, "corrupt"), (3, "{}")] {
-            let timeline = Some(Timeline { founder: 1, random: 0 });
-            let backup = BackupName { number, time: 0, revision: 1, member: 1, timeline };
-            for extension in [SNAPSHOT, RECEIPT] {
-                destination.write(&repository.backup_path(&backup, extension), receipt.as_bytes()).unwrap();
-            }
-        }
-        let backups = repository.backups().unwrap();
-        destination.remove(&repository.backup_path(&backups.good[2].name, RECEIPT)).unwrap();
-        assert_eq!(newest_token(&repository, &backups), Some(BackupToken { serial: 1, nonce: 7 }));
     }
 }

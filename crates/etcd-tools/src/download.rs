@@ -20,12 +20,18 @@ pub fn append(mut file: &File, bytes: &[u8], dir: &Path) -> Result<(), Error> {
 /// Says if a snapshot leaves out tenants.
 pub fn with_notice<T>(response: tonic::Response<T>) -> tonic::Response<T> {
     if response.metadata().contains_key(kontiki_server::TENANTS_HEADER) {
-        eprintln!(
-            "WARNING: this snapshot contains only the default tenant. Save each of the cluster's other tenants with \
-             --tenant NAME"
-        );
+        warn_of_missing_tenants();
     }
     response
+}
+
+/// Says that a snapshot is not enough to restore its cluster.
+pub fn warn_of_missing_tenants() {
+    eprintln!(
+        "WARNING: this snapshot contains only the default tenant. The cluster's other tenants are not included. Save \
+         each of them with `kontiki snapshot save --tenant NAME`, or start the members with --backup-to, whose backups \
+         `kontiki tenant restore --all` restores"
+    );
 }
 
 /// Receives a snapshot from the first endpoint that can be reached.

@@ -67,6 +67,7 @@ fn export(ExportArgs { file: path, data_dir, snapshot, settings }: ExportArgs) -
         )));
     }
     let received = spool_file(dir)?;
+    let is_of_file = snapshot.is_some();
     let source = match (snapshot, data_dir) {
         (Some(snapshot), _) => snapshot,
         (None, Some(data_dir)) => read_stopped(&data_dir, received.file(), dir).map(|()| received.path().to_owned())?,
@@ -83,6 +84,10 @@ fn export(ExportArgs { file: path, data_dir, snapshot, settings }: ExportArgs) -
         Ok(open(plain, dir)?)
     })?;
     drop(received);
+    // For the other sources, this was said when they were read.
+    if is_of_file && kontiki_store::tenants::has_tenants(&state.opaque()) {
+        crate::download::warn_of_missing_tenants();
+    }
     let bytes = write(&state, &path, dir)?;
     let mut text = format!(
         "Exported revision {} to {} ({}). Restore it with `etcdutl snapshot restore`\n",

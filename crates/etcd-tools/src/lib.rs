@@ -18,6 +18,7 @@ mod health;
 pub mod import;
 mod new_member;
 pub mod recover;
+mod restore_target;
 mod runtime;
 mod scope;
 pub mod tenant;

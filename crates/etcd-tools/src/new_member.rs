@@ -162,3 +162,14 @@ pub fn report(restored: &Restored, options: &RestoreOptions) -> String {
     }
     text
 }
+
+/// Says that a new member lacks the tenants of the cluster that it was restored from. This goes to standard error,
+/// because scripts read the report.
+pub fn warn_of_restore_without_tenants(destination: Option<&str>) {
+    eprintln!(
+        "WARNING: only the default tenant was restored. The cluster's other tenants are not included. When the new \
+         cluster is running, restore them with `kontiki tenant restore --all --from {}`, or one at a time with \
+         `kontiki tenant restore NAME --snapshot FILE`",
+        destination.unwrap_or("DESTINATION")
+    );
+}

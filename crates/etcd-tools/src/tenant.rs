@@ -1,29 +1,25 @@
 //! `kontiki tenant`: creates, shows, changes, deletes and restores tenants.
 
 mod backups;
+mod restore;
+mod restore_all;
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use kontiki_backups::flags::DestinationArgs;
 use kontiki_backups::time;
 use kontiki_cli::output::print_text;
-use kontiki_cli::pipes::with_plain_file;
 use kontiki_cli::{Failure, units};
 use kontiki_etcd_client::http::Method;
 use kontiki_etcd_client::settings::{Settings, tenant as name};
 use kontiki_etcd_client::{Context, Format};
-use kontiki_etcd_recovery::tenants::TenantBackups;
 use kontiki_store::tenants::{Change, Port};
 use serde_json::{Value, json};
-use tokio::runtime::Runtime;
 
 use crate::ctl::user::Source;
 use crate::runtime::runtime;
-use crate::tenants::upload::Restore;
 use crate::tenants::{Admin, show};
 
 const EXAMPLES: &str = "\
@@ -33,7 +29,8 @@ Examples:
   kontiki tenant set shop --bind shop-apiserver
   kontiki ctl --tenant shop put greeting hello
   kontiki snapshot save --tenant shop shop.db
-  kontiki tenant restore shop --from /srv/backups --replace --bump-revision 1000000000
+  kontiki tenant restore shop --from /srv/backups --replace --time '10m ago' --bump-revision 1000000000
+  kontiki tenant restore --all --from /srv/backups --bump-revision 1000000000
   kontiki import --from http://etcd:2379 --to http://kontiki:2379 --tenant shop
 
 A tenant is an isolated etcd instance, with its own keys, revisions and users, hosted by the members of a cluster.
@@ -106,7 +103,7 @@ enum TenantCommand {
         #[command(flatten)]
         source: Source,
     },
-    /// Restore a tenant from a snapshot or backup, without interrupting other tenants
+    /// Restore a tenant from a snapshot or to a point in time, or restore all tenants of a lost cluster
     Restore(Box<RestoreArgs>),
 }
 
@@ -151,33 +148,8 @@ struct ChangeFlags {
 
 #[derive(Args, Debug)]
 struct RestoreArgs {
-    /// Name of the tenant
-    #[arg(value_parser = name)]
-    name: String,
-    /// Kontiki or etcd snapshot file, optionally compressed with gzip or zstd; - reads standard input
-    #[arg(long, value_name = "FILE", required_unless_present = "from", conflicts_with = "from")]
-    snapshot: Option<PathBuf>,
-    /// Backup destination to read from (the members' --backup-to): a directory or s3://BUCKET/PREFIX
-    #[arg(long, value_name = "DESTINATION")]
-    from: Option<String>,
-    /// Restore from the backups of this tenant [default: the tenant being restored]
-    #[arg(long, value_name = "NAME", requires = "from", value_parser = name)]
-    of: Option<String>,
-    /// Number or name of the backup [default: the newest]
-    #[arg(long, value_name = "BACKUP", requires = "from")]
-    backup: Option<String>,
-    /// Replace an existing tenant, taking over its name, port and settings. The replaced tenant is deleted, and can be
-    /// recovered during the --keep period
-    #[arg(long)]
-    replace: bool,
-    /// Retention period during which the replaced tenant can be recovered
-    #[arg(long, default_value = "7d", value_name = "TIME", requires = "replace", value_parser = time::span_of)]
-    keep: Duration,
-    /// Increase the revision by N and compact all earlier revisions, so that clients such as Kubernetes resynchronize
-    #[arg(long, default_value_t = 0, value_name = "N")]
-    bump_revision: u64,
     #[command(flatten)]
-    destination: DestinationArgs,
+    flags: restore::RestoreFlags,
     #[command(flatten)]
     change: ChangeFlags,
 }
@@ -284,45 +256,35 @@ fn carry_out(TenantArgs { mut settings, command }: TenantArgs) -> Result<(), Fai
             ask(Method::PUT, format!("/{name}/root"), json!({ "password": source.password("root")? }))?;
             return print_text("Password updated\n");
         }
-        TenantCommand::Restore(args) => match (restore(&runtime, &admin, &args)?, args.change.change()) {
-            (tenant, change) if change == Change::default() => tenant,
-            (_, change) => ask(Method::PATCH, format!("/{}", args.name), json!(change)).map_err(|failure| {
-                failure.advising(Some(
-                    "The data was restored, but the settings were not applied. Apply them with `kontiki tenant set`"
-                        .to_owned(),
-                ))
-            })?,
-        },
+        TenantCommand::Restore(args) => {
+            let RestoreArgs { flags, change } = *args;
+            let change = change.change();
+            let has_change = change != Change::default();
+            let Some(name) = &flags.name else {
+                if has_change {
+                    return Err(Failure::arguments(
+                        "--all restores each tenant's saved settings, and does not accept others: change them \
+                         afterwards with `kontiki tenant set`",
+                    ));
+                }
+                return restore_all::run(&runtime, &admin, &flags, matches!(format, Format::Json));
+            };
+            let tenant = restore::run(&runtime, &admin, name, &flags, change.port.is_some())?;
+            if has_change {
+                let advice =
+                    "The data was restored, but the settings were not applied. Apply them with `kontiki tenant set`";
+                ask(Method::PATCH, format!("/{name}"), json!(change))
+                    .map_err(|failure| failure.advising(Some(advice.to_owned())))?
+            } else {
+                tenant
+            }
+        }
     };
     show::warn_of_quota(&answer);
     if is_new {
         show::warnings(&answer).iter().for_each(|warning| eprintln!("{warning}"));
     }
     print_text(&text(&answer, format))
-}
-
-/// Places and compressed files are read outside of the runtime, because that blocks.
-fn restore(runtime: &Runtime, admin: &Admin, args: &RestoreArgs) -> Result<Value, Failure> {
-    let (name, restore) =
-        (&args.name, Restore { replace: args.replace.then_some(args.keep), bump_revision: args.bump_revision });
-    runtime.block_on(admin.check_restore(name, &restore))?;
-    let send = |file: &Path| runtime.block_on(admin.restore(name, file, &restore));
-    let Some(from) = &args.from else {
-        let file = args.snapshot.as_deref().expect("one of the two is required");
-        if file.extension().is_some_and(|ending| ending == "age") {
-            return Err(Failure::arguments(
-                "--snapshot cannot read an encrypted backup: use --from DESTINATION with --of TENANT and --backup NAME",
-            ));
-        }
-        return with_plain_file(file, &std::env::temp_dir(), send);
-    };
-    let of = args.of.as_ref().unwrap_or(name);
-    let destination = kontiki_backups::flags::open("from", from, &args.destination.options(&|_| String::new()))?;
-    let listed = TenantBackups::list(&destination, of).map_err(Failure::caused_by)?;
-    let served = runtime.block_on(admin.find(of))?;
-    let (repository, backup) = backups::choose(&listed, served.as_ref(), args.backup.as_deref())?;
-    eprintln!("Restoring the backup taken at {} (revision {})", time::show(backup.name.time), backup.name.revision);
-    backups::with_file(&repository, &backup, send)
 }
 
 fn text(answer: &Value, format: Format) -> String {

@@ -47,6 +47,12 @@ pub(crate) fn encode_checkpoint(configuration: &Configuration, founders: Option<
     out.freeze()
 }
 
+/// Whether the bytes of a checkpoint show that its cluster has had tenants, which a snapshot of it does not contain.
+#[must_use]
+pub fn has_tenants(checkpoint: &[u8]) -> bool {
+    decode_checkpoint(checkpoint).is_some_and(|(_, founders)| founders.is_some())
+}
+
 /// The configuration and the initial members. None if the bytes are malformed.
 pub(crate) fn decode_checkpoint(bytes: &[u8]) -> Option<(Configuration, Option<Arc<Configuration>>)> {
     let (bytes, _) = crate::fence::split_checkpoint(bytes);

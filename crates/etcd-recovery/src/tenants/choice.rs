@@ -9,11 +9,14 @@ use std::sync::Arc;
 
 use kontiki_backups::destination::{Destination, Subdirectory};
 use kontiki_backups::time;
-use kontiki_store::tenants::{BackupTokens, lineage};
+use kontiki_store::tenants::{BackupToken, BackupTokens, lineage};
 
+use super::directories::directory;
 use crate::bug::{self, planted};
+use crate::claim::Claim;
 use crate::error::BackupError;
-use crate::names::BackupName;
+use crate::names::{BackupName, RepositoryName};
+use crate::plan::Chain;
 use crate::repository::{Backup, Backups, Repository, SNAPSHOT};
 use crate::save;
 
@@ -46,6 +49,8 @@ pub struct Candidate {
     pub repository: Repository,
     pub backup: Backup,
     pub origin: Origin,
+    /// The last revision in the change log that follows the backup, if it had to be compared with another candidate.
+    reaches: i64,
 }
 
 /// Why no backup was chosen.
@@ -68,7 +73,7 @@ pub enum ChoiceError {
 }
 
 fn describe(candidates: &[Candidate]) -> String {
-    let line = |Candidate { repository, backup, origin }: &Candidate| {
+    let line = |Candidate { repository, backup, origin, .. }: &Candidate| {
         let whose = match origin {
             Origin::Current => "the current tenant".to_owned(),
             Origin::Predecessor => "the current tenant before it was restored".to_owned(),
@@ -88,6 +93,8 @@ fn describe(candidates: &[Candidate]) -> String {
 struct Directory {
     repository: Repository,
     backups: Backups,
+    /// The tokens of those who write its change log.
+    claims: Vec<BackupToken>,
 }
 
 impl Directory {
@@ -110,13 +117,40 @@ pub struct TenantBackups {
 impl TenantBackups {
     /// Lists the backups. Look up the [`Owner`] afterwards, so that it has the tokens of all listed backups.
     pub fn list(whole: &Arc<dyn Destination>, name: &str) -> Result<TenantBackups, BackupError> {
-        let destination: Arc<dyn Destination> = Arc::new(Subdirectory::new(whole, &super::directory(name)));
+        let destination: Arc<dyn Destination> = Arc::new(Subdirectory::new(whole, &directory(name)));
         let mut directories = Vec::new();
         for name in Repository::all(&destination)? {
             let repository = Repository::open(&destination, name)?;
-            directories.push(Directory { backups: repository.backups()?, repository });
+            directories.push(Directory {
+                backups: repository.backups()?,
+                claims: Claim::tokens(&repository)?,
+                repository,
+            });
         }
         Ok(TenantBackups { destination, directories })
+    }
+
+    /// All complete backups, each with its directory.
+    pub fn backups(&self) -> impl Iterator<Item = (RepositoryName, &Backup)> {
+        let directories = self.directories.iter();
+        directories.flat_map(|it| it.backups.good.iter().map(|backup| (it.repository.name, backup)))
+    }
+
+    /// The tokens of the claims to a directory.
+    pub(super) fn claims(&self, name: RepositoryName) -> impl Iterator<Item = BackupToken> {
+        self.directories.iter().filter(move |it| it.repository.name == name).flat_map(|it| it.claims.iter().copied())
+    }
+
+    /// Excludes directories from the choice.
+    pub(super) fn retain_directories(&mut self, keeps: impl Fn(&RepositoryName) -> bool) {
+        self.directories.retain(|directory| keeps(&directory.repository.name));
+    }
+
+    /// Excludes backups from the choice.
+    pub(super) fn retain_backups(&mut self, keeps: impl Fn(&BackupName) -> bool) {
+        for directory in &mut self.directories {
+            directory.backups.good.retain(|backup| keeps(&backup.name));
+        }
     }
 
     /// A file of each incomplete backup that is newer than all complete backups in its directory.
@@ -162,11 +196,17 @@ impl TenantBackups {
             for (position, backup) in directory.backups.good.iter().rev().filter(is_meant).enumerate() {
                 let origin = self.origin(directory, backup, owner)?;
                 if position == 0 || origin != Origin::Diverged {
-                    found.push(Candidate { repository: directory.repository.clone(), backup: *backup, origin });
+                    let repository = directory.repository.clone();
+                    found.push(Candidate { repository, backup: *backup, origin, reaches: backup.name.revision });
                 }
                 if origin != Origin::Diverged || !owner.is_some_and(|owner| writes_to(owner, &directory.repository)) {
                     break;
                 }
+            }
+        }
+        if found.iter().any(|candidate| candidate.origin == Origin::Diverged) {
+            for candidate in &mut found {
+                candidate.reaches = Chain::of(candidate.backup, &candidate.repository.segments()?.whole).last();
             }
         }
         found.sort_by_key(|candidate| candidate.backup.name.time);
@@ -215,7 +255,7 @@ impl TenantBackups {
             let has_more = |other: &Candidate| {
                 other.origin == Origin::Diverged
                     && tenant(other) == tenant(&found[current])
-                    && other.backup.name.revision > found[current].backup.name.revision
+                    && other.reaches > found[current].reaches
             };
             return (!found.iter().any(has_more)).then_some(current);
         }

@@ -37,7 +37,8 @@ enum BackupCommand {
     List(list::ListArgs),
     /// Verify the integrity of backups and the change log. Exit status: 0 if everything is intact, 1 otherwise
     Verify(verify::VerifyArgs),
-    /// Restore a backup, or recover to a point in time, into the data directory of a new cluster's member
+    /// Restore a backup, or recover to a point in time, into the data directory of a new cluster's member. This
+    /// restores only the default tenant; restore the other tenants with `kontiki tenant restore --all`
     Restore(Box<restore::RestoreArgs>),
 }
 

@@ -5,7 +5,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use jiff::tz::TimeZone;
 use kontiki_backups::destination::DestinationError;
 use kontiki_backups::time;
 use kontiki_cli::Failure;
@@ -22,8 +21,9 @@ use kontiki_store::{SnapshotError, SnapshotFile, restore_and_replay};
 use kontiki_world::data_dir::directory_of;
 
 use super::location::Location;
-use super::source::{Source, mention_other_tenants};
-use crate::new_member::{MemberFlags, report};
+use super::source::{Source, count_other_tenants};
+use crate::new_member::{MemberFlags, report, warn_of_restore_without_tenants};
+use crate::restore_target::target_of;
 
 /// The flags of `backup restore`.
 #[derive(Args, Debug)]
@@ -49,17 +49,6 @@ pub struct RestoreArgs {
 }
 
 impl RestoreArgs {
-    fn target(&self) -> Result<Target, Failure> {
-        let Some(text) = &self.time else { return Ok(self.revision.map_or(Target::Latest, Target::Revision)) };
-        let now = time::now();
-        match time::moment_of(text, now, &TimeZone::system()) {
-            Ok(moment) if moment <= now => Ok(Target::Time(moment)),
-            Ok(moment) => Err(format!("{} is in the future: check the date and the time zone", time::show(moment))),
-            Err(problem) => Err(problem),
-        }
-        .map_err(|problem| Failure::arguments(format!("--time: {problem}")))
-    }
-
     fn lineage(&self, location: &Location) -> Result<Lineage, Failure> {
         let mut found = self.source.with_backups(location, self.backup.as_deref())?;
         if found.len() > 1 {
@@ -110,7 +99,9 @@ pub fn run(args: &RestoreArgs) -> Result<(), Failure> {
 }
 
 fn restore(args: &RestoreArgs, location: &Location, member: &MemberFlags) -> Result<(), Failure> {
-    let (options, mut target, mut log_index) = (member.options()?, args.target()?, args.log_index);
+    let options = member.options()?;
+    let mut target = target_of(args.time.as_deref(), args.revision)?;
+    let mut log_index = args.log_index;
     let found = args.lineage(location)?;
     let bases = found.named(args.backup.as_deref());
     match (&args.backup, &bases[..]) {
@@ -175,7 +166,9 @@ fn restore(args: &RestoreArgs, location: &Location, member: &MemberFlags) -> Res
         );
     }
     // The restore is complete, so a failure to look for tenants must not undo it.
-    mention_other_tenants(location);
+    if count_other_tenants(location) > 0 || file.omits_tenants().unwrap_or(false) {
+        warn_of_restore_without_tenants(Some(&location.address));
+    }
     print_text(&text)
 }
 

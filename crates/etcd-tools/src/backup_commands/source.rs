@@ -103,17 +103,22 @@ pub fn tenant_destinations(location: &Location) -> Result<Vec<Arc<dyn Destinatio
     Ok(names.iter().map(open).collect())
 }
 
+/// The number of tenants that have backups at the destination.
+pub fn count_other_tenants(location: &Location) -> usize {
+    // Credentials may be limited to one cluster's directory, and a hint is no reason to fail.
+    let Ok(destination) = location.open(&location.address) else { return 0 };
+    destination.list(&tenants::directory("")).map_or(0, |listing| listing.directories.len())
+}
+
 /// Says that a command has covered only the default tenant, if the destination has backups of other tenants.
 pub fn mention_other_tenants(location: &Location) {
-    // Credentials may be limited to one cluster's directory, and this hint is no reason to fail.
-    let Ok(destination) = location.open(&location.address) else { return };
-    let Ok(listing) = destination.list(&tenants::directory("")) else { return };
-    let count = listing.directories.len();
+    let count = count_other_tenants(location);
     let destination = location.address.trim_end_matches('/');
     if count > 0 {
         eprintln!(
             "This command processed only the default tenant. For the other tenants at this destination ({count} \
-             found), use --from {destination}/tenants/NAME, `kontiki backup verify --all` or `kontiki tenant restore`"
+             found), use --from {destination}/tenants/NAME, `kontiki backup verify --all` or `kontiki tenant restore \
+             --all`"
         );
     }
 }

@@ -7,8 +7,10 @@ use kontiki_cli::output::print_text;
 use kontiki_etcd_recovery::lineages::Lineage;
 use kontiki_etcd_recovery::plan::ranges;
 use kontiki_etcd_recovery::repository::Backup;
+use kontiki_etcd_recovery::tenants::settings::SettingsDirectory;
 use kontiki_etcd_recovery::{BackupError, save, segment};
 
+use super::location::Location;
 use super::source::{Source, mention_other_tenants, tenant_destinations};
 
 /// The flags of `backup verify`.
@@ -20,7 +22,7 @@ pub struct VerifyArgs {
     /// to restore the latest state]
     #[arg(long, value_name = "BACKUP")]
     backup: Option<String>,
-    /// Verify all backups and the entire change log, including the backups of tenants
+    /// Verify all backups and the entire change log, including the backups and saved settings of tenants
     #[arg(long, conflicts_with = "backup")]
     all: bool,
 }
@@ -33,6 +35,7 @@ pub fn run(args: &VerifyArgs) -> Result<(), Failure> {
         for destination in tenant_destinations(&location)? {
             lineages.extend(kontiki_etcd_recovery::lineages::lineages(&destination, None).map_err(Failure::caused_by)?);
         }
+        problems += check_settings(&location)?;
     } else {
         mention_other_tenants(&location);
     }
@@ -50,6 +53,28 @@ pub fn run(args: &VerifyArgs) -> Result<(), Failure> {
         0 => Ok(()),
         _ => Err(Failure::error(format!("problems found: {problems}. Take a new backup with `kontiki backup now`"))),
     }
+}
+
+/// Reads the saved settings of tenants. Returns the number of problems.
+fn check_settings(location: &Location) -> Result<usize, Failure> {
+    let destination = location.open(&location.address)?;
+    let mut problems = 0;
+    for directory in SettingsDirectory::all(&destination).map_err(Failure::caused_by)? {
+        let files = directory.files().map_err(Failure::caused_by)?.whole;
+        for file in &files {
+            match directory.read(file) {
+                Ok(_) if files.last() == Some(file) => print_text(&format!("ok: {}\n", directory.show(file)))?,
+                Ok(_) => {}
+                // It has expired since it was listed.
+                Err(BackupError::Destination(error)) if error.is_not_found() => {}
+                Err(problem) => {
+                    problems += 1;
+                    print_text(&format!("FAILED: {problem}\n"))?;
+                }
+            }
+        }
+    }
+    Ok(problems)
 }
 
 fn check(found: &Lineage, backups: &[Backup]) -> Result<usize, Failure> {

@@ -13,7 +13,7 @@ use kontiki_store::{RestoreOptions, SnapshotFile, restore};
 use super::show::print;
 use super::snapshot::only_file;
 use super::snapshot_etcd;
-use crate::new_member::{MemberFlags, report};
+use crate::new_member::{MemberFlags, report, warn_of_restore_without_tenants};
 
 /// Arguments and flags of `snapshot restore`.
 #[derive(Args, Debug)]
@@ -54,5 +54,10 @@ fn from_file(path: &Path, args: &RestoreArgs, options: &RestoreOptions) -> Resul
     let progress = Progress::of_bytes("restoring", length);
     let restored = restore(&file, options, &mut |bytes| progress.advance(bytes));
     drop(progress);
-    print(report(&restored.map_err(failed)?, options).as_bytes())
+    let restored = restored.map_err(failed)?;
+    // The restore has read the same pieces, and is complete.
+    if file.omits_tenants().unwrap_or(false) {
+        warn_of_restore_without_tenants(None);
+    }
+    print(report(&restored, options).as_bytes())
 }

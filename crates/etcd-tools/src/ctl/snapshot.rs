@@ -127,6 +127,9 @@ async fn save(context: &Context, path: &Path) -> Result<(), Failure> {
 
 fn save_stopped(data_dir: &Path, path: &Path) -> Result<(), Failure> {
     let mut stream = offline_snapshot(data_dir).map_err(|error| Failure::error(error.to_string()))?;
+    if stream.omits_tenants() {
+        crate::download::warn_of_missing_tenants();
+    }
     let mut saving = Saving::begin(path)?;
     let progress = Progress::of_bytes("saving", stream.estimated_bytes());
     while let Some(blob) = stream.next_blob().map_err(|error| Failure::error(error.to_string()))? {
@@ -171,5 +174,8 @@ fn status(context: &Context, path: &Path) -> Result<(), Failure> {
     let file = SnapshotFile::open(path, true, &mut |bytes| progress.advance(bytes)).map_err(failed)?;
     let summary = file.summary(&mut |bytes| progress.advance(bytes)).map_err(failed)?;
     drop(progress);
+    if file.omits_tenants().map_err(failed)? {
+        crate::download::warn_of_missing_tenants();
+    }
     printer.print(&State(summary))
 }

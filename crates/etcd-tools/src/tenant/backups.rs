@@ -1,42 +1,102 @@
-//! Finds the backup of a tenant that is to be restored.
+//! Reads the backup and the change log of a tenant, and sends the result to a member.
 
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 
 use kontiki_cli::Failure;
 use kontiki_cli::spool::SpoolFile;
 use kontiki_etcd_recovery::repository::{Backup, Repository, SNAPSHOT};
 use kontiki_etcd_recovery::save;
+use kontiki_etcd_recovery::tenants::restore::{RestoreError, RestorePoint, replay};
 use kontiki_etcd_recovery::tenants::{ChoiceError, Owner, TenantBackups};
+use kontiki_store::SnapshotFile;
+use kontiki_store::tenants::RestoredSettings;
+use kontiki_world::{Disk, RealDisk};
 use serde_json::Value;
+use tokio::runtime::Runtime;
+
+use crate::tenants::Admin;
+use crate::tenants::upload::Restore;
 
 const EARLIER_BACKUP: &str = "To restore an earlier backup, use --backup NUMBER";
 
-/// The backup that `chosen` names, or the newest. `served` describes the tenant that has the name now.
-pub fn choose(
-    backups: &TenantBackups,
-    served: Option<&Value>,
-    chosen: Option<&str>,
-) -> Result<(Repository, Backup), Failure> {
-    if chosen.is_none() {
-        for file in backups.unfinished() {
-            eprintln!("WARNING: {file} is part of a newer backup that is incomplete or still in progress");
-        }
+/// A tenant that is served again.
+pub struct Restored {
+    /// As the member describes it.
+    pub tenant: Value,
+    /// Says up to which point the change log was replayed, if it was.
+    pub replayed: Option<String>,
+}
+
+/// Warns of backups that are newer than the one that will be chosen.
+pub fn mention_unfinished(backups: &TenantBackups) {
+    for file in backups.unfinished() {
+        eprintln!("WARNING: {file} is part of a newer backup that is incomplete or still in progress");
     }
-    backups.choose(served.and_then(owner).as_ref(), chosen).map_err(|error| {
-        let advice = matches!(error, ChoiceError::Backup(_)).then(|| EARLIER_BACKUP.to_owned());
-        Failure::caused_by(error).advising(advice)
+}
+
+/// Adds advice to an error.
+pub fn failure(error: RestoreError) -> Failure {
+    let advice = matches!(error, RestoreError::Choice(ChoiceError::Backup(_))).then(|| EARLIER_BACKUP.to_owned());
+    Failure::caused_by(error).advising(advice)
+}
+
+/// Replays the change log, if there is anything to replay, and makes a tenant of the result.
+pub fn restore(
+    runtime: &Runtime,
+    admin: &Admin,
+    name: &str,
+    point: &RestorePoint,
+    restore: &Restore,
+) -> Result<Restored, Failure> {
+    let changes = point.changes();
+    with_file(&point.repository, &point.chain.base, |file| {
+        let Some(mut changes) = changes else {
+            return Ok(Restored { tenant: runtime.block_on(admin.restore(name, file, restore))?, replayed: None });
+        };
+        // The caller has verified the digest.
+        let snapshot = SnapshotFile::open(file, false, &mut |_| ()).map_err(Failure::caused_by)?;
+        let scratch = tempfile::Builder::new().prefix("kontiki-replay-").tempdir().map_err(|error| {
+            Failure::io(format!("cannot create a temporary directory: {error}. Set TMPDIR to a writable directory"))
+        })?;
+        let disk: Arc<dyn Disk> = Arc::new(RealDisk);
+        let stream = replay(&snapshot, &mut changes, &disk, scratch.path()).map_err(Failure::caused_by)?;
+        drop(scratch);
+        let tenant = runtime.block_on(admin.restore_stream(name, stream, restore))?;
+        Ok(Restored { tenant, replayed: Some(changes.describe()) })
     })
 }
 
-fn owner(tenant: &Value) -> Option<Owner> {
+/// Names the settings that a restored tenant has not got back.
+pub fn warn_of_missing_settings(settings: &RestoredSettings, tenant: &Value) {
+    let name = tenant["name"].as_str().unwrap_or_default();
+    if let Some(port) = settings.ports.first().filter(|_| tenant["port"].is_null()) {
+        eprintln!(
+            "WARNING: tenant {name} has no dedicated port, because its former port {port} is in use or outside the \
+             members' --tenant-ports. Assign a port with `kontiki tenant set {name} --port`"
+        );
+    }
+    let bound = tenant["certificate_names"].as_array().map_or(&[][..], Vec::as_slice);
+    for common_name in settings.identities.bound_to(name, settings.lineage) {
+        if !bound.iter().any(|it| *it == common_name) {
+            eprintln!(
+                "WARNING: the common name {common_name:?} is not bound to tenant {name}, because this cluster has \
+                 revoked it or bound it to another tenant. To bind it, use `kontiki tenant set {name} --bind`"
+            );
+        }
+    }
+}
+
+/// The ID and the backup tokens of a tenant that a member has described.
+pub fn owner(tenant: &Value) -> Option<Owner> {
     let id = u64::from_str_radix(tenant["id"].as_str()?, 16).ok()?;
     let tokens = serde_json::from_value(tenant["backup_tokens"].clone()).ok();
     Some(Owner { id, tokens })
 }
 
 /// Verifies a backup, and calls `read` with a plain file that has it.
-pub fn with_file<T>(
+fn with_file<T>(
     repository: &Repository,
     backup: &Backup,
     read: impl FnOnce(&Path) -> Result<T, Failure>,

@@ -52,6 +52,11 @@ impl Admin {
         self.send(method, path, body, timeout).await?.map_err(|(_, message)| Failure::error(message))
     }
 
+    /// All tenants, as one member knows them.
+    pub async fn list(&self) -> Result<Value, Failure> {
+        self.ask(Method::GET, "", &Value::Null).await
+    }
+
     /// The tenant that is served under this name.
     pub async fn find(&self, name: &str) -> Result<Option<Value>, Failure> {
         match self.send(Method::GET, &format!("/{name}"), http::empty(), TIMEOUT_MIN).await? {

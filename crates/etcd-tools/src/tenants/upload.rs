@@ -11,8 +11,9 @@ use kontiki_cli::file_kinds::refuse_ranges_backup;
 use kontiki_cli::progress::Progress;
 use kontiki_etcd_client::http::{self, Method};
 use kontiki_etcd_files::Database;
+use kontiki_store::tenants::RestoredSettings;
 use kontiki_store::{SnapshotFile, SnapshotStream};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::Admin;
 use crate::etcd::{Error, load};
@@ -29,12 +30,17 @@ pub struct Restore {
     /// Replaces a tenant of the same name, which is then kept for this long.
     pub replace: Option<Duration>,
     pub bump_revision: u64,
+    /// Confirms that the snapshot may come from another tenant than the one that it replaces.
+    pub allows_other_tenant: bool,
+    /// What the tenant gets back if its name is free.
+    pub settings: Option<RestoredSettings>,
 }
 
 impl Admin {
-    /// Fails if the restore would be refused, before anything large is read.
-    pub async fn check_restore(&self, name: &str, restore: &Restore) -> Result<(), Failure> {
-        let exists = self.find(name).await?.is_some();
+    /// Fails if the restore would be refused, before anything large is read. Returns the tenant that it would replace.
+    pub async fn check_restore(&self, name: &str, restore: &Restore) -> Result<Option<Value>, Failure> {
+        let replaced = self.find(name).await?;
+        let exists = replaced.is_some();
         if exists && restore.replace.is_some() && restore.bump_revision == 0 {
             eprintln!(
                 "WARNING: without --bump-revision, you must restart clients that cache data (such as Kubernetes) \
@@ -42,10 +48,7 @@ impl Admin {
             );
         }
         if !exists && restore.replace.is_some() {
-            eprintln!(
-                "WARNING: there is no tenant {name:?} to replace, so a new tenant will be created with default limits \
-                 and no dedicated port"
-            );
+            eprintln!("WARNING: there is no tenant {name:?} to replace, so a new tenant will be created");
         }
         if exists && restore.replace.is_none() {
             let advice = format!(
@@ -54,29 +57,57 @@ impl Admin {
             );
             return Err(Failure::error(format!("the tenant {name:?} already exists")).advising(Some(advice)));
         }
-        Ok(())
+        Ok(replaced)
     }
 
     /// Sends a file that is not compressed. Returns the tenant when it is served.
     pub async fn restore(&self, name: &str, file: &Path, restore: &Restore) -> Result<Value, Failure> {
         refuse_ranges_backup(file)?;
         let (pieces, bytes) = if Database::is_one(file) { converted(file)? } else { as_it_is(file)? };
+        self.upload(name, pieces, bytes, restore).await
+    }
+
+    /// The same for a snapshot that is not in a file.
+    pub async fn restore_stream(
+        &self,
+        name: &str,
+        stream: SnapshotStream,
+        restore: &Restore,
+    ) -> Result<Value, Failure> {
+        let (pieces, bytes) = streamed(stream);
+        self.upload(name, pieces, bytes, restore).await
+    }
+
+    async fn upload(&self, name: &str, pieces: Pieces, bytes: u64, restore: &Restore) -> Result<Value, Failure> {
+        // Release 0.1.2 rejects the later parameters, so they are sent only when they are needed.
+        let mut path = format!("/{name}/snapshot?bump_revision={}", restore.bump_revision);
+        if let Some(keep) = restore.replace {
+            path += &format!("&replace=true&keep_seconds={}", keep.as_secs());
+        }
+        if restore.allows_other_tenant {
+            path += "&allow_other_tenant=true";
+        }
+        let settings = restore.settings.as_ref().map(|settings| Bytes::from(json!(settings).to_string()));
+        if let Some(settings) = &settings {
+            path += &format!("&settings_bytes={}", settings.len());
+        }
+        let pieces = settings.map(Ok).into_iter().chain(pieces);
         let progress = Progress::of_bytes("sending", bytes);
         let body = http::pieces(
             pieces.inspect(move |piece| progress.advance(piece.as_ref().map_or(0, |piece| piece.len() as u64))),
         );
-        let replace =
-            restore.replace.map(|keep| format!("&replace=true&keep_seconds={}", keep.as_secs())).unwrap_or_default();
-        let path = format!("/{name}/snapshot?bump_revision={}{replace}", restore.bump_revision);
         self.send(Method::PUT, &path, body, TIMEOUT).await?.map_err(|(_, message)| Failure::error(message))
     }
 }
 
 fn converted(path: &Path) -> Result<(Pieces, u64), Error> {
-    let mut stream = SnapshotStream::of_state(load::snapshot(path, true, &std::env::temp_dir())?);
+    Ok(streamed(SnapshotStream::of_state(load::snapshot(path, true, &std::env::temp_dir())?)))
+}
+
+fn streamed(mut stream: SnapshotStream) -> (Pieces, u64) {
     let bytes = stream.estimated_bytes();
     let next = move || stream.next_blob().map(|blob| blob.map(|blob| blob.bytes)).map_err(io::Error::other).transpose();
-    Ok((Box::new(std::iter::from_fn(next)), bytes))
+    (Box::new(std::iter::from_fn(next)), bytes)
 }
 
 /// The member checks the file, too, but its errors would name its own copy.

@@ -23,7 +23,7 @@ pub(crate) const FORMAT_ROW: &[u8] = b"format";
 /// The format of a file with pending heads.
 const FORMAT_PENDING: u32 = FORMAT + 1;
 pub(crate) const MARK_ROW: &[u8] = b"mark";
-const OPAQUE_ROW: &[u8] = b"opaque";
+pub(crate) const OPAQUE_ROW: &[u8] = b"opaque";
 /// Present while a snapshot is being received.
 const RECEIVING_ROW: &[u8] = b"receiving";
 

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use kontiki_checksummed_file::FORMAT;
 
 use crate::error::KvError;
-use crate::file::base::{FORMAT_ROW, MARK_ROW, Mark};
+use crate::file::base::{FORMAT_ROW, MARK_ROW, Mark, OPAQUE_ROW};
 use crate::read::count::decode_live;
 use crate::table::Table;
 use crate::whole::piece::{Received, next_row};
@@ -20,6 +20,7 @@ pub struct SnapshotTally {
     last: Option<(u8, Vec<u8>)>,
     format: Option<u32>,
     mark: Option<Mark>,
+    opaque: Vec<u8>,
 }
 
 /// The content of a complete snapshot.
@@ -61,6 +62,7 @@ impl SnapshotTally {
                 Table::Fences => self.keys += decode_live(value).map_or(0, u64::from),
                 Table::Meta if key == FORMAT_ROW => self.format = value.try_into().ok().map(u32::from_be_bytes),
                 Table::Meta if key == MARK_ROW => self.mark = Mark::decode(value),
+                Table::Meta if key == OPAQUE_ROW => self.opaque = value.to_vec(),
                 _ => {}
             }
             match &mut self.last {
@@ -78,6 +80,12 @@ impl SnapshotTally {
     #[must_use]
     pub fn keys(&self) -> u64 {
         self.keys
+    }
+
+    /// The bytes that were stored with the checkpoint. They are known after the last piece.
+    #[must_use]
+    pub fn opaque(&self) -> &[u8] {
+        &self.opaque
     }
 
     /// The summary of all pieces.

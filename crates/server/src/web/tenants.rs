@@ -9,7 +9,7 @@ use http::{Method, Request, Response, StatusCode, header};
 use kontiki_kv::Member;
 use kontiki_rpc_server::Body;
 use kontiki_store::ChangeAuth;
-use kontiki_store::tenants::{Change, Host, Record, Replace, State, TenantError, Which, check_name};
+use kontiki_store::tenants::{Change, Host, Record, Replace, RestoreTerms, State, TenantError, Which, check_name};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -28,6 +28,8 @@ use crate::tenant_names::CERTIFICATE_PREFIX;
 /// How long a deleted tenant is kept unless the request says otherwise.
 const KEEP_DEFAULT: Duration = Duration::from_secs(7 * 24 * 3_600);
 const BODY_BYTES_MAX: usize = 64 << 10;
+/// The limit for saved settings, which can name every tenant of a cluster.
+const SETTINGS_BYTES_MAX: usize = 64 << 20;
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -47,6 +49,9 @@ struct Query {
     keep_seconds: Option<u64>,
     bump_revision: u64,
     replace: bool,
+    allow_other_tenant: bool,
+    /// The length of the settings that precede the snapshot in the body.
+    settings_bytes: usize,
     which: Option<Which>,
 }
 
@@ -57,7 +62,8 @@ impl Query {
         for pair in query.split('&').filter(|pair| !pair.is_empty()) {
             let wrong = || {
                 Status::invalid_argument(format!(
-                    "invalid query parameter {pair:?}: expected keep_seconds=N, bump_revision=N, replace=true or \
+                    "invalid query parameter {pair:?}: expected keep_seconds=N, bump_revision=N, replace=true, \
+                     allow_other_tenant=true, settings_bytes=N or \
                      which=served|deleted|all"
                 ))
             };
@@ -70,6 +76,11 @@ impl Query {
                     }
                 }
                 ("replace", switch) => read.replace = switch.parse().map_err(|_| wrong())?,
+                ("allow_other_tenant", switch) => read.allow_other_tenant = switch.parse().map_err(|_| wrong())?,
+                ("settings_bytes", bytes) => {
+                    read.settings_bytes =
+                        bytes.parse().ok().filter(|bytes| *bytes <= SETTINGS_BYTES_MAX).ok_or_else(wrong)?;
+                }
                 ("which", "served") => read.which = Some(Which::Served),
                 ("which", "deleted") => read.which = Some(Which::Deleted),
                 ("which", "all") => read.which = Some(Which::All),
@@ -151,8 +162,14 @@ async fn answer(server: &Arc<Server>, request: Request<Body>) -> Result<Value, S
             let host = founded(name).await?;
             let replace = if query.replace { Replace::Keeping(query.keep()) } else { Replace::No };
             let upload = Upload(host.prepare_restore(name, replace).await.map_err(errors::tenant)?);
-            upload.receive(body).await?;
-            (Arc::clone(&host), host.restore(name, upload.0.clone(), query.bump_revision, replace).await)
+            let settings = upload.receive(body, query.settings_bytes).await?;
+            let settings = (query.settings_bytes > 0).then(|| serde_json::from_slice(&settings)).transpose();
+            let terms = RestoreTerms {
+                bump_revision: query.bump_revision,
+                allows_other_tenant: query.allow_other_tenant,
+                settings: settings.map_err(|error| Status::invalid_argument(format!("invalid settings: {error}")))?,
+            };
+            (Arc::clone(&host), host.restore(name, upload.0.clone(), terms, replace).await)
         }
         (method, _) => return Err(Status::not_found(format!("no such endpoint: {method} {}", head.uri.path()))),
     };
@@ -205,7 +222,7 @@ async fn list(server: &Server, host: Option<&Host>) -> Result<Value, Status> {
     host.catch_up().await.map_err(errors::tenant)?;
     let (mut records, members) = (host.records(), server.store.members());
     records.sort_by(|one, other| (&one.name, other.created_ms).cmp(&(&other.name, one.created_ms)));
-    let mut list = json!({});
+    let mut list = json!({ "cluster_lineage": server.store.history().map(|id| format!("{:016x}", id.get())) });
     list["tenants"] = records.iter().map(|record| show(host, record, &members)).collect();
     tenant_activity::add(server, host, &mut list);
     Ok(list)
@@ -272,7 +289,8 @@ fn endpoints(host: &Host, record: &Record, members: &[Member]) -> Value {
 struct Upload(PathBuf);
 
 impl Upload {
-    async fn receive(&self, mut body: Body) -> Result<(), Status> {
+    /// Returns the first `settings_bytes` bytes of the body, and writes the rest to the file.
+    async fn receive(&self, mut body: Body, settings_bytes: usize) -> Result<Vec<u8>, Status> {
         use std::io::Write;
         let (path, (sender, mut pieces)) = (self.0.clone(), mpsc::channel::<bytes::Bytes>(16));
         let failed = |error| Status::resource_exhausted(format!("cannot write {}: {error}", self.0.display()));
@@ -280,15 +298,18 @@ impl Upload {
         let writer = tokio::task::spawn_blocking(move || {
             std::iter::from_fn(|| pieces.blocking_recv()).try_for_each(|piece| file.write_all(&piece))
         });
+        let mut settings = Vec::new();
         while let Some(piece) = body.next().await {
-            let piece =
+            let mut piece =
                 piece.map_err(|error| Status::cancelled(format!("the snapshot upload was interrupted: {error}")))?;
+            settings.extend_from_slice(&piece.split_to(piece.len().min(settings_bytes - settings.len())));
             if sender.send(piece).await.is_err() {
                 break; // the writer has the reason
             }
         }
         drop(sender);
-        writer.await.map_err(|_| errors::store(kontiki_store::StoreError::Stopped))?.map_err(failed)
+        writer.await.map_err(|_| errors::store(kontiki_store::StoreError::Stopped))?.map_err(failed)?;
+        Ok(settings)
     }
 }
 

@@ -190,6 +190,8 @@ pub const ALL: &[(&str, &str)] = &[
     ("tenant restores: cluster forced", "one member continued alone with its tenants"),
     ("tenant restores: copy of another survivor", "a recovery took a tenant's data from another survivor's disk"),
     ("tenant restores: recovery interrupted", "a power failure or a full disk interrupted such a recovery"),
+    ("tenant restores: point in time", "a tenant's change log was replayed to a time or a revision"),
+    ("tenant restores: settings", "a deleted tenant was restored with its saved settings"),
     ("tenant restores: replaced", "a tenant was replaced by its backup"),
     ("recovery: backup on top of another", "a range was restored from the layers of several backups"),
     ("recovery: restore to a moment", "a backup and the changes after it gave the keys of a later moment"),

@@ -5,17 +5,19 @@ use std::time::Duration;
 
 use kontiki_backups::destination::Destination;
 use kontiki_backups::scheduler::Schedule;
+use kontiki_etcd_recovery::names::{Branch, RepositoryName};
+use kontiki_etcd_recovery::plan::Target;
 use kontiki_etcd_recovery::repository::{Backup, Repository, SNAPSHOT};
 use kontiki_etcd_recovery::save::{self, Snapshot};
+use kontiki_etcd_recovery::tenants::restore::{RestorePoint, SavedCluster};
 use kontiki_etcd_recovery::tenants::{self, ChoiceError, Member, Origin, Owner, TenantBackups};
 use kontiki_raft::NodeId;
-use kontiki_store::SnapshotFile;
 use kontiki_store::tenants::{BackupToken, Host, Record, State};
 
-use super::world::{SharedWorld, World};
-use crate::backups::{Backups, host_of, run_command};
+use super::world::World;
+use crate::backups::{Backups, host_of};
 use crate::etcd::recovery::download;
-use crate::executor::{Spawner, Task};
+use crate::executor::Task;
 use crate::subject::Birth;
 
 /// What the backups of tenants know of the member that they run in.
@@ -29,6 +31,10 @@ struct SimulatedMember {
 impl Member for SimulatedMember {
     fn id(&self) -> u64 {
         self.id.0
+    }
+
+    fn cluster(&self) -> Option<(u64, u64)> {
+        Some((1, 1))
     }
 
     fn process(&self) -> &kontiki_backups::Host {
@@ -68,40 +74,14 @@ pub fn task(backups: &Backups, birth: &Birth, host: &Arc<Host>) -> Task {
     let schedule = backups.schedule(&birth.spawner, &process);
     let threads = Arc::clone(&process.threads);
     let member = SimulatedMember { id: birth.member, process, schedule, host: Arc::clone(host) };
-    // This fails only if the process has already ended.
-    Box::pin(async move { drop(threads.spawn("backup-tenants", Box::new(move || tenants::run(&member)))) })
+    Box::pin(async move {
+        for (name, work) in tenants::threads(Arc::new(member)) {
+            drop(threads.spawn(name, work)); // this fails only if the process has already ended
+        }
+    })
 }
 
-/// Chooses and downloads a backup as `kontiki tenant restore --from` does.
-pub async fn fetch(
-    world: &SharedWorld,
-    spawner: &Spawner,
-    seed: u64,
-    member: &Host,
-    tenant: &Record,
-) -> Option<SnapshotFile> {
-    let storage = world.lock().backups.clone()?.storage;
-    let name = tenant.name.clone();
-    let own_spawner = spawner.clone();
-    let (_, listed) = run_command(spawner, seed, move |host| {
-        TenantBackups::list(&storage.connect(&own_spawner, &host.threads), &name).ok()
-    });
-    let listed = listed.await.ok()??;
-    member.catch_up().await.ok()?;
-    let owner = owner(member, tenant);
-    let (_, chosen) = run_command(spawner, seed, move |_| {
-        let (repository, backup) = listed.choose(Some(&owner), None).ok()?;
-        Some((repository.name, backup.name, download(&repository, &backup).ok()?))
-    });
-    let (directory, name, snapshot) = chosen.await.ok()??;
-    let mut world = world.lock();
-    if directory.cluster == tenant.id && world.backups_of_copy.contains(&(directory, name)) {
-        world.restored_wrongly = Some(format!("{directory}/{name} was written by a copy of the cluster"));
-    }
-    Some(snapshot)
-}
-
-fn owner(member: &Host, tenant: &Record) -> Owner {
+pub fn owner(member: &Host, tenant: &Record) -> Owner {
     Owner { id: tenant.id, tokens: Some(member.backup_tokens(tenant.id)) }
 }
 
@@ -142,7 +122,7 @@ pub fn write_as_copy(world: &mut World, member: &Host, tenant: &Record, nonce: u
     Some(())
 }
 
-/// Every tenant has a backup with its last revision.
+/// Every tenant has a backup with its last revision, and the newest saved settings are the current ones.
 pub fn have_caught_up(world: &World) -> Result<(), String> {
     let Some(backups) = &world.backups else { return Ok(()) };
     let destination = backups.storage.inspect();
@@ -153,6 +133,31 @@ pub fn have_caught_up(world: &World) -> Result<(), String> {
             if saved != Some(revision) {
                 return Err(format!("{:x} has revision {revision}, and its last backup {saved:?}", tenant.id));
             }
+        }
+        have_current_settings(&destination, host)?;
+    }
+    Ok(())
+}
+
+/// A restore of all tenants would bring back exactly those that are served, as they are.
+fn have_current_settings(destination: &Arc<dyn Destination>, host: &Host) -> Result<(), String> {
+    let number = host.backup_tokens(Host::SETTINGS_ID).branch;
+    let directory = RepositoryName { cluster: 1, branch: Some(Branch { lineage: 1, number }) }.to_string();
+    let cluster = SavedCluster::choose(destination, Some(&directory), None, None).map_err(|error| error.to_string())?;
+    let served: Vec<Arc<Record>> = host.records().into_iter().filter(|it| it.state == State::Serving).collect();
+    if !cluster.settings.served().map(|saved| saved.id).eq(served.iter().map(|tenant| tenant.id)) {
+        return Err(format!("the saved settings list other tenants than those that are served: {cluster:?}"));
+    }
+    for (saved, tenant) in cluster.settings.served().zip(&served) {
+        let restored = cluster.settings.restored(saved);
+        let admitted = tenant.admits.iter().filter(|name| served.iter().any(|other| other.name == **name));
+        if restored.limits != tenant.limits || !restored.admits.keys().eq(admitted) {
+            return Err(format!("{tenant:?} would be restored with {restored:?}"));
+        }
+        let point = RestorePoint::of_saved(destination, saved, Target::Latest, u64::MAX);
+        let last = point.map_err(|error| format!("{:x} cannot be restored: {error}", tenant.id))?.chain.last();
+        if last != host.replica(tenant.id).revision {
+            return Err(format!("{:x} would be restored to revision {last}, which is not its last", tenant.id));
         }
     }
     Ok(())

@@ -7,13 +7,13 @@ use std::time::Duration;
 use kontiki_kv::{AuthCommand, AuthReply, Command, KeyRange, PutRequest, RangeRequest, Reply};
 use kontiki_lincheck::{Checker, History, Register, RegisterCall, RegisterInput, RegisterOutput, Return, Verdict};
 use kontiki_raft::NodeId;
-use kontiki_store::tenants::{Change, Host, Record, Replace, State, Tenant, Which, lineage};
+use kontiki_store::tenants::{Change, Host, Record, Replace, RestoreTerms, State, Tenant, Which, lineage};
 use kontiki_store::{Caller, TokenText, WatchCreate, WatchKind};
 use kontiki_world::Random;
 use sha2::{Digest as _, Sha256};
 
-use super::backups;
 use super::world::{Deletion, Request, SharedWorld, World};
+use super::{backups, restores};
 use crate::etcd::front::answer;
 use crate::etcd::{self, Answer};
 use crate::executor::Spawner;
@@ -158,6 +158,7 @@ impl Visit {
                     16..24 => self.watch(&tenant).await,
                     24..26 => self.log_in(&tenant).await?,
                     26..30 => self.show_token(&tenant).await?,
+                    60..66 if has_backups => self.add_role(&tenant).await?,
                     38..60 => self.read(&tenant).await?,
                     _ => self.write(&tenant).await?,
                 }
@@ -205,17 +206,34 @@ impl Visit {
         Some(())
     }
 
-    /// Replaces a tenant by its newest backup.
+    /// Creates a role, which makes no revision, so only the notes of the change log have it.
+    async fn add_role(&mut self, tenant: &Tenant) -> Option<()> {
+        let name = format!("role{:x}", self.random.next_u64());
+        let applied = tenant.store().propose(Command::Auth(AuthCommand::RoleAdd { name: name.clone() })).await.ok()?;
+        self.world.lock().roles.insert((tenant.record.id, name), applied.revision);
+        Some(())
+    }
+
+    /// Replaces a tenant by one of its earlier states, or brings back a deleted tenant.
     async fn restore(&mut self, name: String) -> Option<()> {
-        let former = self.host.find(&name).await.ok()?;
-        let snapshot = backups::fetch(&self.world, &self.spawner, self.random.next_u64(), &self.host, &former).await?;
+        let former = self.host.find(&name).await.ok();
+        let seed = self.random.next_u64();
+        let fetched = restores::fetch(&self.world, &self.spawner, seed, &self.host, &name, former.as_deref()).await?;
+        let snapshot = fetched.snapshot;
         let header = *snapshot.header();
-        // Otherwise this would be the operator's mistake of restoring one customer's data for another.
-        self.host.find(&name).await.ok().filter(|now| now.id == former.id)?;
         self.world.lock().doomed.insert(name.clone());
+        let Some(former) = former else {
+            let settings = fetched.settings?;
+            let terms = RestoreTerms { settings: Some(settings.clone()), ..RestoreTerms::default() };
+            let restored = self.host.restore_from(&name, move || Ok(snapshot), terms, Replace::No).await.ok()?;
+            restores::check_settings(&mut self.world.lock(), &restored, &settings, &header);
+            return Some(());
+        };
         let is_fenced = self.host.has_fences();
         let replace = Replace::Keeping(Duration::from_secs(self.random.below(3) * 5));
-        let restored = self.host.restore_from(&name, move || Ok(snapshot), 0, replace).await.ok()?;
+        // The name may have passed to another customer meanwhile, and the member must then reject the snapshot.
+        let restored = self.host.restore_from(&name, move || Ok(snapshot), RestoreTerms::default(), replace);
+        let restored = restored.await.ok()?;
         self.world.lock().marks.lock().reach("tenant restores: replaced");
         if is_fenced && self.host.is_superseded(&former) {
             self.note_end(&former);
@@ -243,7 +261,9 @@ impl Visit {
     /// Gives a tenant another quota, and admits another tenant or none.
     async fn change_settings(&mut self, name: &str, other: String) -> Option<()> {
         let admits = BTreeSet::from_iter(self.random.one_in(2).then_some(other));
-        let quota_bytes = if self.random.one_in(5) { 1 } else { 1 << 30 };
+        // Each large quota is different, so that a restore cannot pass with the settings of another tenant.
+        let quota_bytes = if self.random.one_in(5) { 1 } else { (1 << 30) + self.random.below(1 << 20) };
+        self.world.lock().quotas.insert((name.to_owned(), quota_bytes));
         let change = Change { admits: Some(admits), quota_bytes: Some(quota_bytes), ..Change::default() };
         self.host.set(name, &change).await.ok().map(drop)
     }

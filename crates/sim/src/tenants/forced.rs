@@ -83,5 +83,6 @@ fn forget_history(cluster: &Cluster<Tenants>, member: NodeId) {
     world.ended.clear();
     // Revisions that the member lacks are used again, so a backup with such a revision may be from before or after now.
     world.written.clear();
+    world.roles.clear();
     world.marks.lock().reach("tenant restores: cluster forced");
 }

@@ -7,10 +7,12 @@
 //! tenants by restores, and changes their quotas and admissions. In some runs, the cluster is forced after a lost quorum, from one
 //! survivor or from several.
 //! A copy of the cluster occasionally writes to the same backup destination.
+//! Restores replay the tenants' change logs, and bring back deleted tenants with their saved settings.
 
 mod backups;
 mod clients;
 mod forced;
+mod restores;
 mod stale;
 mod subject;
 mod survivors;

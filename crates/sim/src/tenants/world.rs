@@ -74,6 +74,10 @@ pub struct World {
     pub backups_of_copy: BTreeSet<(RepositoryName, BackupName)>,
     /// The values of acknowledged writes, by their tenant and their revision.
     pub written: BTreeMap<(u64, i64), String>,
+    /// The roles whose creation was acknowledged, by their tenant and their name, with the tenant's revision then.
+    pub roles: BTreeMap<(u64, String), i64>,
+    /// The quotas that somebody has tried to set, each with the name of the tenant.
+    pub quotas: BTreeSet<(String, u64)>,
     /// How a restored tenant differs from the one that was backed up.
     pub restored_wrongly: Option<String>,
     /// Tokens that were issued, with the ID of their tenant.

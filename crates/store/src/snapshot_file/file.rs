@@ -201,6 +201,14 @@ impl SnapshotFile {
         Ok(SnapshotSummary { header, hash: tally.checksum, versions: tally.versions, bytes: self.bytes })
     }
 
+    /// Whether this is a snapshot of the default tenant of a cluster with other tenants. This reads all pieces.
+    #[doc(hidden)]
+    pub fn omits_tenants(&self) -> Result<bool, SnapshotError> {
+        let mut tally = SnapshotTally::default();
+        self.pieces(&mut |at, piece| tally.take(&piece).map_err(|error| self.damaged(at, error)))?;
+        Ok(crate::bootstrap::has_tenants(tally.opaque()))
+    }
+
     pub(super) fn damaged(&self, offset: u64, what: impl std::fmt::Display) -> SnapshotError {
         SnapshotError::Content { path: self.path.clone(), offset, what: what.to_string() }
     }

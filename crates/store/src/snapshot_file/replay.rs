@@ -64,31 +64,31 @@ impl From<KvError> for ReplayError {
 }
 
 /// Applies all changes and saves the state. Returns the digest of the result.
-pub(super) fn replay(mut kv: Kv, next: RecordedRevisions<'_>) -> Result<u64, ReplayError> {
+pub(super) fn replay(kv: &mut Kv, next: RecordedRevisions<'_>) -> Result<u64, ReplayError> {
     let reader = kv.reader();
     let mut alarms = reader.alarms()?;
     while let Some(change) = next(&reader).map_err(ReplayError::Changes)? {
         // An alarm would refuse the writes that the cluster has accepted.
         for (member, alarm) in alarms.drain(..) {
-            apply(&mut kv, &Command::Alarm { raise: false, member, alarm })?;
+            apply(kv, &Command::Alarm { raise: false, member, alarm })?;
         }
         match change {
-            RecordedChange::Revision(recorded) => apply_revision(&mut kv, &recorded)?,
-            RecordedChange::Auth(command) => change_accounts(&mut kv, command)?,
-            RecordedChange::Accounts(commands) => replace_accounts(&mut kv, commands)?,
-            RecordedChange::Lease(id, ttl) => set_lease(&mut kv, id, ttl)?,
+            RecordedChange::Revision(recorded) => apply_revision(kv, &recorded)?,
+            RecordedChange::Auth(command) => change_accounts(kv, command)?,
+            RecordedChange::Accounts(commands) => replace_accounts(kv, commands)?,
+            RecordedChange::Lease(id, ttl) => set_lease(kv, id, ttl)?,
             RecordedChange::Leases(leases) => {
                 for (id, _) in reader.leases()?.into_iter().filter(|(id, _)| !leases.contains_key(id)) {
-                    set_lease(&mut kv, id, None)?;
+                    set_lease(kv, id, None)?;
                 }
-                leases.into_iter().try_for_each(|(id, ttl)| set_lease(&mut kv, id, Some(ttl)))?;
+                leases.into_iter().try_for_each(|(id, ttl)| set_lease(kv, id, Some(ttl)))?;
             }
         }
         if kv.memory_bytes() > MEMORY_BYTES {
-            save(&mut kv)?;
+            save(kv)?;
         }
     }
-    save(&mut kv)?;
+    save(kv)?;
     Ok(kv.digest().1)
 }
 

@@ -269,8 +269,8 @@ fn apply_changes(
 ) -> Result<u64, SnapshotError> {
     let failed = |source| SnapshotError::Kv { path: state.current(), source };
     let file = state.open_current().map_err(io("open", &state.current()))?;
-    let kv = Kv::open(file, kontiki_kv::Options::default()).map_err(failed)?;
-    replay(kv, changes).map_err(|error| match error {
+    let mut kv = Kv::open(file, kontiki_kv::Options::default()).map_err(failed)?;
+    replay(&mut kv, changes).map_err(|error| match error {
         ReplayError::Kv(source) => failed(source),
         ReplayError::Changes(what) => io("replay the change log on top of", snapshot.path())(io::Error::other(what)),
     })

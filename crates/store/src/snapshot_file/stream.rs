@@ -102,6 +102,13 @@ impl SnapshotStream {
         &self.header
     }
 
+    /// Whether this is a snapshot of the default tenant of a cluster with other tenants.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn omits_tenants(&self) -> bool {
+        crate::bootstrap::has_tenants(self.source.opaque())
+    }
+
     /// The estimated length of the file.
     #[must_use]
     pub fn estimated_bytes(&self) -> u64 {

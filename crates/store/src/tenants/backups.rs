@@ -1,11 +1,20 @@
-//! Keeps the [backup tokens](crate::backup_tokens) of tenants in the tenant directory.
+//! Keeps the [backup tokens](crate::backup_tokens) of tenants in the tenant directory, and connects the change log.
 
 use super::error::TenantError;
 use super::host::Host;
+use super::open_tenant::Observer;
 use crate::backup_tokens::{BackupToken, BackupTokens};
-use crate::catalog::Key;
+use crate::catalog::{DIRECTORY, Key};
 
 impl Host {
+    /// The ID under which the backups of the tenants' settings have their tokens: that of the tenant directory.
+    pub const SETTINGS_ID: u64 = DIRECTORY;
+
+    /// Calls `observer` for every tenant that is open, or is opened later. Only the first observer counts.
+    pub fn observe_open_tenants(&self, observer: Observer) {
+        drop(self.site.observer.set(observer));
+    }
+
     /// The backup tokens of a tenant, as far as this member knows them. Call [`Host::catch_up`] first to get all.
     #[must_use]
     pub fn backup_tokens(&self, id: u64) -> BackupTokens {
@@ -19,9 +28,11 @@ impl Host {
     pub async fn issue_backup_token(&self, id: u64, branch: u32) -> Result<BackupToken, TenantError> {
         let nonce = self.site.environment.entropy.draw() as u32;
         self.transact(|catalog, plan| {
-            let (_, revision) = catalog.records.get(&id).ok_or_else(|| TenantError::NotFound(format!("{id:x}")))?;
-            // Otherwise the tokens could outlive a tenant that is being purged.
-            plan.expect(&Key::Tenant(id), *revision);
+            if id != Host::SETTINGS_ID {
+                let (_, revision) = catalog.records.get(&id).ok_or_else(|| TenantError::NotFound(format!("{id:x}")))?;
+                // Otherwise the tokens could outlive a tenant that is being purged.
+                plan.expect(&Key::Tenant(id), *revision);
+            }
             let (mut tokens, revision) = catalog.backup_tokens.get(&id).cloned().unwrap_or_default();
             // A member that is late must not undo another member's move to a new branch.
             tokens.branch = tokens.branch.max(branch);

@@ -304,6 +304,7 @@ impl Host {
             open_after_write: options.open_after_write,
             queued: Arc::default(),
             last_turn: Mutex::default(),
+            observer: std::sync::OnceLock::new(),
             must_erase: false.into(),
             unsettled: Mutex::default(),
         });

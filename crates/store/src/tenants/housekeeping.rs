@@ -47,7 +47,12 @@ impl Host {
         let shared = slot.shared();
         let link = shared.session.as_ref().map(|session| Arc::clone(&session.store.0.link));
         let (mut is_due, memory) = (shared.due.is_some_and(|due| due <= now), self.memory_of(&shared));
+        let has_observer = self.site.observer.get().is_some();
+        let unobserved = shared.session.as_ref().filter(|it| has_observer && !it.is_observed.load(Relaxed)).cloned();
         drop(shared);
+        if let Some(session) = unobserved {
+            slot.tell_observer(&session, true);
+        }
         if let Some(link) = link {
             link.expire(now, self.site.template.request_timeout);
             is_due |= link.awaits_tick() || link.shrink_wanted.load(Relaxed) || link.stop_reason.borrow().is_some();

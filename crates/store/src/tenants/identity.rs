@@ -45,6 +45,24 @@ impl Identities {
         self.entries().into_iter().map(|(key, value)| (key.bytes(), value.to_string().into())).collect()
     }
 
+    /// The records that concern the tenants whose names meet a condition.
+    #[must_use]
+    pub fn of_tenants(&self, is_wanted: impl Fn(&str) -> bool) -> Identities {
+        let bindings = self.bindings.iter().filter(|(_, binding)| is_wanted(&binding.tenant));
+        let histories = self.name_histories.iter().filter(|(name, _)| is_wanted(name));
+        Identities {
+            bindings: bindings.map(|(name, it)| (name.clone(), it.clone())).collect(),
+            name_histories: histories.map(|(name, it)| (name.clone(), it.clone())).collect(),
+        }
+    }
+
+    /// The common names that are bound to the tenant with this name and lineage.
+    #[must_use]
+    pub fn bound_to(&self, tenant: &str, lineage: u64) -> BTreeSet<String> {
+        let is_own = |it: &Binding| !it.is_revoked && it.tenant == tenant && it.lineage == lineage;
+        self.bindings.iter().filter(|(_, binding)| is_own(binding)).map(|(name, _)| name.clone()).collect()
+    }
+
     fn entries(&self) -> Vec<(Key, serde_json::Value)> {
         let bindings = self.bindings.iter().map(|(name, it)| (Key::Certificate(name.clone()), serde_json::json!(it)));
         let histories = self.name_histories.iter();

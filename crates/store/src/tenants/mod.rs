@@ -14,6 +14,8 @@
 //! | `identity` | binds certificates to tenants, and keeps them from a later tenant with the same name |
 //! | `ports` | assigns ports, and keeps them when a member's range changes |
 //! | `backups` | records the tokens that identify a tenant's own backups |
+//! | `open_tenant` | lets the change log follow a tenant without keeping it open |
+//! | `restored_settings` | gives a restored tenant its former port, limits and admissions |
 //! | `follower` | follows the directory, and creates and removes replicas as it says |
 //! | `membership` | gives every group the members of the cluster |
 //! | `former_members` | remembers the members that `--force-new-cluster` has left behind |
@@ -49,10 +51,12 @@ mod identity;
 mod leaders;
 mod machine;
 mod membership;
+mod open_tenant;
 mod plan;
 mod pool;
 mod ports;
 pub(crate) mod recovered;
+mod restored_settings;
 mod site;
 mod slot;
 mod tenancy;
@@ -60,7 +64,9 @@ mod unfinished;
 mod usage;
 
 pub use crate::backup_tokens::{BackupToken, BackupTokens};
+pub use crate::bootstrap::has_tenants;
 pub use crate::catalog::{Limits, NAME_BYTES_MAX, Record, State, lineage};
+pub use crate::snapshot_file::replay_snapshot;
 pub use admin::{Change, Port, Replace, Which};
 pub use backup_age::{BackupAge, BackupSurvey};
 pub use cpu::run_yielding;
@@ -70,7 +76,9 @@ pub use host::{Figures, Host, HostOptions, HostParts, Tenant};
 pub use identity::{Bound, Identities};
 pub use machine::TenantMachine;
 pub use membership::Roster;
+pub use open_tenant::{Observer, OpenTenant};
 pub use pool::Background;
+pub use restored_settings::{RestoreTerms, RestoredSettings, is_snapshot_of};
 pub use site::{MEMORY_BYTES_DEFAULT, Spawn, Template};
 pub use slot::Replica;
 pub use tenancy::Tenants;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use kontiki_engine::{Settings, Timings};
@@ -11,6 +11,7 @@ use kontiki_kv::Options as KvOptions;
 use kontiki_raft::GroupId;
 
 use super::files::Files;
+use super::open_tenant::Observer;
 use super::pool::Pool;
 pub(super) use super::pool::Urgency;
 use crate::auth;
@@ -126,6 +127,8 @@ pub(super) struct Site {
     pub apply_workers: Arc<Pool>,
     /// The last [turn to close](Site::turn_to_close) that was given out.
     pub last_turn: Mutex<Duration>,
+    /// Follows the changes of open tenants, if the member keeps a change log.
+    pub observer: OnceLock<Observer>,
     /// The log may contain the bytes of a removed tenant.
     pub must_erase: AtomicBool,
     /// Groups whose leader or members have changed, or that still need a change. Others need no look until the cluster changes.

@@ -3,7 +3,7 @@
 
 use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
@@ -17,6 +17,7 @@ use super::backup_age::BackupTracker;
 use super::cpu::RangeWrites;
 use super::error::TenantError;
 use super::files::{Files, OpenError};
+use super::open_tenant::OpenTenant;
 use super::site::Site;
 use crate::catalog::{DIRECTORY, Limits, Record};
 use crate::data_dir::{HistoryId, Identity, LineageName};
@@ -80,6 +81,8 @@ pub(super) struct Session {
     pub closed: watch::Receiver<bool>,
     /// What the server keeps for the tenant while it is open.
     pub attachment: Arc<OnceLock<Arc<dyn Any + Send + Sync>>>,
+    /// Whether the site's observer has been told of this session.
+    pub is_observed: Arc<AtomicBool>,
 }
 
 /// A store that a worker has opened, for the state machine.
@@ -192,7 +195,9 @@ impl Slot {
         let Some(Limits { quota_bytes, watches, .. }) = limits else { return };
         let quota = quota_bytes.map_or(self.site.template.quota, |bytes| i64::try_from(bytes).unwrap_or(i64::MAX));
         store.0.quota.store(quota, Relaxed);
-        store.0.link.hub.limit_watches(watches as usize);
+        // The watch of the change log is not the tenant's.
+        let own_watches = usize::from(watches > 0 && self.site.observer.get().is_some());
+        store.0.link.hub.limit_watches(watches as usize + own_watches);
     }
 
     /// What the store does without being asked.
@@ -267,8 +272,35 @@ impl Slot {
             return Err(OpenError::Damaged("the file is empty".to_owned()));
         }
         let (close, closed) = watch::channel(false);
-        let session = Session { store: self.store(link, closed.clone()), closed, attachment: Arc::default() };
+        let session = Session {
+            store: self.store(link, closed.clone()),
+            closed,
+            attachment: Arc::default(),
+            is_observed: Arc::default(),
+        };
+        // Before the store applies an entry, so that the observer sees every change when it happens.
+        self.tell_observer(&session, false);
         Ok(Opened { machine, session, close })
+    }
+
+    /// Tells the site's observer, once, that the tenant is open.
+    pub fn tell_observer(&self, session: &Session, is_observed_late: bool) {
+        let Some(observer) = self.site.observer.get() else { return };
+        if session.is_observed.swap(true, Relaxed) || self.id == DIRECTORY {
+            return;
+        }
+        self.apply_limits(&session.store);
+        let has_caught_up = self.shared().has_caught_up;
+        let parts = Arc::downgrade(&session.store.0);
+        let mut closed = session.closed.clone();
+        let task = observer(OpenTenant { id: self.id, has_caught_up, is_observed_late, parts, closed: closed.clone() });
+        (self.site.spawn)(Box::pin(async move {
+            tokio::select! {
+                biased;
+                _ = closed.wait_for(|closed| *closed) => {}
+                () = task => {}
+            }
+        }));
     }
 
     fn store(&self, link: Arc<Link>, closed: watch::Receiver<bool>) -> Store {

@@ -1,0 +1,321 @@
+//! Plans the restore of one tenant, or of all tenants of a cluster: which backup, which changes and which settings.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::sync::Arc;
+
+use kontiki_backups::destination::Destination;
+use kontiki_backups::time;
+use kontiki_kv::Reader;
+use kontiki_store::tenants::{RestoredSettings, lineage, replay_snapshot};
+use kontiki_store::{SnapshotError, SnapshotFile, SnapshotStream};
+use kontiki_world::Disk;
+
+use super::choice::{ChoiceError, Owner, TenantBackups};
+use super::directories::branch_name;
+use super::settings::{SavedSettings, SavedTenant, SettingsDirectory};
+use crate::error::BackupError;
+use crate::names::{BackupName, RepositoryName};
+use crate::plan::{Chain, Target, Unreachable, plan};
+use crate::replay::Changes;
+use crate::repository::{Backup, Repository};
+
+/// Why tenants cannot be restored.
+#[derive(Debug, thiserror::Error)]
+pub enum RestoreError {
+    #[error(transparent)]
+    Choice(#[from] ChoiceError),
+    #[error("cannot restore {target}: {problem}")]
+    Unreachable { target: Target, problem: Unreachable },
+    #[error(
+        "a copy of this cluster, or this cluster before a forced recovery, has written to the change log in \
+         {directory}. To restore the last backup without the change log, use --backup {backup}. To replay the change \
+         log anyway, also add --latest, --time or --revision"
+    )]
+    ChangesOfCopy { directory: String, backup: BackupName },
+    #[error("several clusters or cluster lineages have saved tenants at this destination. Choose one:{}", describe(.0))]
+    SeveralClusters(Vec<SavedCluster>),
+    #[error(
+        "the tenant has no backup, probably because it was created or restored just before the cluster was lost. To \
+         look for its earlier backups, run `kontiki tenant restore {name} --from DESTINATION`"
+    )]
+    NotBackedUp { name: String },
+    #[error("{destination} has no saved tenant settings{which}")]
+    NoSettings { destination: String, which: String },
+    #[error("{problem}. To restore the last state before the unreadable file, use --revision {revision}")]
+    UnreadableChanges { problem: String, revision: i64 },
+    #[error(transparent)]
+    Snapshot(#[from] SnapshotError),
+    #[error(transparent)]
+    Backup(#[from] BackupError),
+}
+
+fn describe(clusters: &[SavedCluster]) -> String {
+    let line = |SavedCluster { name, time, settings }: &SavedCluster| {
+        let tenants = settings.served().count();
+        format!("\n  --cluster {name}\n      settings saved at {}, tenants: {tenants}", time::show(*time))
+    };
+    clusters.iter().map(line).collect()
+}
+
+/// The tenants that a cluster had at some time.
+#[derive(Clone, Debug)]
+pub struct SavedCluster {
+    /// The value of `--cluster` that selects it.
+    pub name: RepositoryName,
+    /// When the settings were saved.
+    pub time: u64,
+    pub settings: SavedSettings,
+}
+
+impl SavedCluster {
+    /// The newest settings in a directory that were saved by this time.
+    fn read(directory: &SettingsDirectory, until: u64) -> Result<Option<SavedCluster>, BackupError> {
+        let Some(file) = directory.files()?.whole.into_iter().rfind(|file| file.time <= until) else { return Ok(None) };
+        Ok(Some(SavedCluster { name: directory.name, time: file.time, settings: directory.read(&file)? }))
+    }
+
+    /// The cluster that `chosen` names, or else the only one besides the lineage `own`, into which tenants are restored.
+    pub fn choose(
+        destination: &Arc<dyn Destination>,
+        chosen: Option<&str>,
+        own: Option<u64>,
+        until: Option<u64>,
+    ) -> Result<SavedCluster, RestoreError> {
+        let is_meant = |name: &RepositoryName| match chosen {
+            Some(text) => is_named(name, text),
+            // The new cluster saves its own settings as soon as the first tenant is restored.
+            None => name.branch.map(|branch| branch.lineage) != own,
+        };
+        let mut directories = SettingsDirectory::all(destination)?;
+        directories.retain(|directory| is_meant(&directory.name));
+        let mut found = Vec::new();
+        for directory in &directories {
+            found.extend(SavedCluster::read(directory, until.unwrap_or(u64::MAX))?);
+        }
+        if found.len() > 1 {
+            found.sort_by_key(|cluster| cluster.time);
+            return Err(RestoreError::SeveralClusters(found));
+        }
+        found.pop().ok_or_else(|| {
+            let cluster = chosen.map_or(" of another cluster".to_owned(), |text| format!(" of cluster {text}"));
+            let time = until.map(|time| format!(" from {} or earlier", time::show(time))).unwrap_or_default();
+            RestoreError::NoSettings { destination: destination.show(""), which: cluster + &time }
+        })
+    }
+}
+
+/// Whether the text is the name of the directory, or the ID of its cluster or lineage.
+fn is_named(name: &RepositoryName, text: &str) -> bool {
+    let id = u64::from_str_radix(text, 16).ok();
+    name.to_string() == text
+        || id.is_some_and(|id| id == name.cluster || name.branch.is_some_and(|it| it.lineage == id))
+}
+
+/// The files from which a tenant is restored.
+#[derive(Debug)]
+pub struct RestorePoint {
+    pub repository: Repository,
+    /// The backup, and the changes after it.
+    pub chain: Chain,
+    /// `None` restores the backup without the changes.
+    pub target: Option<Target>,
+}
+
+impl RestorePoint {
+    /// The files of a tenant in the cluster whose settings list it.
+    pub fn of_saved(
+        destination: &Arc<dyn Destination>,
+        tenant: &SavedTenant,
+        target: Target,
+        now: u64,
+    ) -> Result<RestorePoint, RestoreError> {
+        let mut listed = TenantBackups::list(destination, &tenant.name)?;
+        listed.retain_directories(|name| *name == branch_name(tenant.id, tenant.branch));
+        if listed.backups().next().is_none() {
+            return Err(RestoreError::NotBackedUp { name: tenant.name.clone() });
+        }
+        narrow(&mut listed, target)?;
+        let (repository, backup) = listed.choose(None, None)?;
+        RestorePoint::from_backup(repository, backup, Some(target), false, now)
+    }
+
+    /// Unless `is_named`, an earlier backup than this one may become the start.
+    fn from_backup(
+        repository: Repository,
+        backup: Backup,
+        target: Option<Target>,
+        is_named: bool,
+        now: u64,
+    ) -> Result<RestorePoint, RestoreError> {
+        let all = repository.backups()?.good;
+        let segments = repository.segments()?.whole;
+        let Some(target) = target else {
+            return Ok(RestorePoint { chain: Chain::reaching_furthest(backup, &all, &segments), repository, target });
+        };
+        let mut bases = vec![backup];
+        if !is_named && target != Target::Latest {
+            bases.splice(..0, all.iter().copied().filter(|earlier| earlier.name < backup.name));
+        }
+        let chain = plan(target, &bases, &all, &segments, now);
+        let chain = chain.map_err(|problem| RestoreError::Unreachable { target, problem })?;
+        Ok(RestorePoint { repository, chain, target: Some(target) })
+    }
+
+    /// Whether the change log continues the backup.
+    pub fn has_changes(&self) -> bool {
+        !self.chain.segments.is_empty() || self.chain.notes.is_some()
+    }
+
+    /// The changes to replay, if there are any. Get them before the backup is downloaded, because a cluster that still
+    /// runs soon replaces the newest file.
+    pub fn changes(&self) -> Option<Changes<'_>> {
+        let target = self.target.filter(|_| self.has_changes())?;
+        Some(Changes::of(&self.repository, &self.chain, target, None))
+    }
+}
+
+/// Applies the changes of a [`RestorePoint`] to its backup. `scratch` is an empty directory on `disk`.
+pub fn replay(
+    snapshot: &SnapshotFile,
+    changes: &mut Changes<'_>,
+    disk: &Arc<dyn Disk>,
+    scratch: &Path,
+) -> Result<SnapshotStream, RestoreError> {
+    changes.begin_after(snapshot.header().index);
+    let mut unreadable = None;
+    let mut next_change = |state: &Reader| {
+        let next = changes.next(state);
+        if let Err(problem @ (BackupError::Segment { .. } | BackupError::Destination(_))) = &next {
+            unreadable = Some(problem.to_string());
+        }
+        next.map_err(|problem| problem.to_string())
+    };
+    let replayed = replay_snapshot(snapshot, &mut next_change, disk, scratch);
+    replayed.map_err(|error| match unreadable {
+        Some(problem) => RestoreError::UnreadableChanges { problem, revision: changes.revision },
+        None => error.into(),
+    })
+}
+
+/// Leaves only the backups from which the target can be reached. The directory that has the newest of them is then the
+/// one of the tenant that was served at that point.
+fn narrow(listed: &mut TenantBackups, target: Target) -> Result<(), RestoreError> {
+    let oldest = listed.backups().map(|(_, backup)| backup.name).min_by_key(|name| name.time);
+    listed.retain_backups(|name| match target {
+        Target::Latest => true,
+        Target::Time(moment) => name.time <= moment,
+        Target::Revision(revision) => name.revision <= revision,
+    });
+    match oldest {
+        Some(oldest) if listed.backups().next().is_none() => {
+            Err(RestoreError::Unreachable { target, problem: Unreachable::TooEarly(oldest) })
+        }
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// What the operator asks for.
+#[derive(Clone, Copy, Debug)]
+pub struct Request<'r> {
+    /// The name under which the backups were written.
+    pub name: &'r str,
+    /// The tenant that has this name now.
+    pub owner: Option<&'r Owner>,
+    /// `--backup`.
+    pub backup: Option<&'r str>,
+    /// `--cluster`.
+    pub cluster: Option<&'r str>,
+    /// `None` restores a backup without the change log.
+    pub target: Option<Target>,
+    pub now: u64,
+}
+
+/// The restore of one tenant.
+#[derive(Debug)]
+pub struct TenantPlan {
+    pub point: RestorePoint,
+    /// Its last settings. They are looked up only if no tenant has the name now.
+    pub settings: Option<RestoredSettings>,
+    /// When the tenant was deleted, according to those settings.
+    pub deleted_ms: Option<u64>,
+    /// Why the settings of some clusters could not be read.
+    pub unreadable: Vec<BackupError>,
+}
+
+impl TenantPlan {
+    /// `listed` are the backups under the requested name.
+    pub fn new(
+        destination: &Arc<dyn Destination>,
+        mut listed: TenantBackups,
+        request: &Request<'_>,
+    ) -> Result<TenantPlan, RestoreError> {
+        let Request { name, owner, backup: named, target, now, .. } = *request;
+        let mut unreadable = Vec::new();
+        let mut clusters = Vec::new();
+        if let Some(text) = request.cluster {
+            let cluster = SavedCluster::choose(destination, Some(text), None, None)?;
+            listed.retain_directories(|directory| cluster.settings.lists(directory.cluster));
+            clusters.push(cluster);
+        }
+        if let Some(target) = target.filter(|_| named.is_none()) {
+            narrow(&mut listed, target)?;
+        }
+        let (repository, backup) = listed.choose(owner, named)?;
+        let id = repository.name.cluster;
+        let own = owner.filter(|owner| owner.id == id);
+        if own.is_none() && request.cluster.is_none() {
+            clusters = newest_settings(destination, &mut unreadable);
+            if named.is_none() {
+                check_single_cluster(&listed, id, &clusters)?;
+            }
+        }
+
+        let point = RestorePoint::from_backup(repository, backup, target, named.is_some(), now)?;
+        if let Some(tokens) = own.and_then(|owner| owner.tokens.as_ref())
+            && named.is_none()
+            && target.is_some()
+            && point.has_changes()
+            && listed.claims(point.repository.name).any(|token| tokens.is_foreign(token))
+        {
+            return Err(RestoreError::ChangesOfCopy { directory: point.repository.show(), backup: backup.name });
+        }
+
+        let saved = cluster_of(id, &clusters).filter(|_| owner.is_none()).map(|cluster| &cluster.settings);
+        let tenant = saved.and_then(|saved| saved.successor(name, id));
+        let settings = saved.zip(tenant).map(|(saved, tenant)| saved.restored(tenant));
+        Ok(TenantPlan { point, settings, deleted_ms: tenant.and_then(|tenant| tenant.deleted_ms), unreadable })
+    }
+}
+
+/// The newest settings of all clusters. Those that cannot be read must not prevent the restore of the data.
+fn newest_settings(destination: &Arc<dyn Destination>, unreadable: &mut Vec<BackupError>) -> Vec<SavedCluster> {
+    let mut clusters = Vec::new();
+    let directories = SettingsDirectory::all(destination).map_err(|problem| unreadable.push(problem));
+    for directory in directories.unwrap_or_default() {
+        match SavedCluster::read(&directory, u64::MAX) {
+            Ok(cluster) => clusters.extend(cluster),
+            Err(problem) => unreadable.push(problem),
+        }
+    }
+    clusters
+}
+
+/// The cluster that had a tenant last. A forced recovery passes a tenant on to a new cluster lineage.
+fn cluster_of(id: u64, clusters: &[SavedCluster]) -> Option<&SavedCluster> {
+    clusters.iter().filter(|cluster| cluster.settings.lists(id)).max_by_key(|cluster| cluster.time)
+}
+
+/// A tenant keeps its lineage when it is restored into another cluster, which may be a rehearsal. The newest backup of
+/// a lineage is therefore not necessarily the one that the operator means.
+fn check_single_cluster(listed: &TenantBackups, id: u64, clusters: &[SavedCluster]) -> Result<(), RestoreError> {
+    let ids = listed.backups().map(|(directory, _)| directory.cluster);
+    let related: BTreeSet<u64> = ids.filter(|other| lineage(*other) == lineage(id)).collect();
+    let mut found: Vec<&SavedCluster> = related.into_iter().filter_map(|id| cluster_of(id, clusters)).collect();
+    found.sort_by_key(|cluster| (cluster.time, cluster.name));
+    found.dedup_by_key(|cluster| cluster.name);
+    if found.len() > 1 {
+        return Err(RestoreError::SeveralClusters(found.into_iter().cloned().collect()));
+    }
+    Ok(())
+}

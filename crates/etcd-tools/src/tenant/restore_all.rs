@@ -1,0 +1,213 @@
+//! `tenant restore --all`: restores the tenants of a lost cluster into a running cluster.
+//!
+//! The command keeps no state. A tenant is served together with its settings or not at all, and keeps the lineage of
+//! its ID, so a repeated command recognizes the tenants that are done.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use kontiki_backups::destination::Destination;
+use kontiki_backups::time;
+use kontiki_cli::Failure;
+use kontiki_cli::output::print_text;
+use kontiki_etcd_recovery::plan::Target;
+use kontiki_etcd_recovery::tenants::restore::{RestoreError, RestorePoint, SavedCluster};
+use kontiki_etcd_recovery::tenants::settings::{SavedSettings, SavedTenant};
+use kontiki_store::tenants::{RestoredSettings, lineage};
+use serde_json::{Value, json};
+use tokio::runtime::Runtime;
+
+use super::backups;
+use super::restore::RestoreFlags;
+use crate::tenants::upload::Restore;
+use crate::tenants::{Admin, show};
+
+/// A tenant of the cluster into which tenants are restored.
+struct Present {
+    lineage: u64,
+    is_served: bool,
+}
+
+/// What has become of a tenant.
+enum Outcome {
+    /// With the tenant as the member describes it, and the time of its last restored change.
+    Restored(Value, u64),
+    AlreadyRestored,
+    /// It was restored earlier, and then deleted in this cluster.
+    DeletedHere,
+}
+
+struct Restorer<'r> {
+    runtime: &'r Runtime,
+    admin: &'r Admin,
+    flags: &'r RestoreFlags,
+    destination: Arc<dyn Destination>,
+    target: Target,
+    saved: &'r SavedSettings,
+    /// By name, when the command began.
+    present: BTreeMap<String, Vec<Present>>,
+    /// Whether the cluster has received the certificate records of the names that are no longer in use.
+    has_former_names: bool,
+}
+
+/// Restores every tenant that it can, and fails if any is left.
+pub fn run(runtime: &Runtime, admin: &Admin, flags: &RestoreFlags, as_json: bool) -> Result<(), Failure> {
+    let target = flags.target()?;
+    let destination = flags.destination()?;
+    let list = runtime.block_on(admin.list())?;
+    let mut failed = BTreeMap::new();
+    let saved = if flags.without_settings {
+        eprintln!("WARNING: deleted tenants are restored too, and all tenants get the default limits and no port");
+        let (saved, unclear) = SavedSettings::guess(&destination).map_err(Failure::caused_by)?;
+        for (name, problem) in unclear.into_iter().filter(|(name, _)| !flags.except.contains(name)) {
+            eprintln!("Cannot restore tenant {name}: {problem}");
+            failed.insert(name, problem.to_string());
+        }
+        saved
+    } else {
+        saved_settings(&destination, flags, target, &list)?
+    };
+    if saved.served().next().is_none() && failed.is_empty() {
+        return Err(Failure::error(format!("there are no tenants to restore in {}", destination.show(""))));
+    }
+    if flags.bump_revision == 0 {
+        eprintln!("WARNING: without --bump-revision, you must restart clients that cache data (such as Kubernetes)");
+    }
+
+    let present = present(&list);
+    let mut restorer =
+        Restorer { runtime, admin, flags, destination, target, saved: &saved, present, has_former_names: false };
+    let mut tenants: Vec<&SavedTenant> = saved.served().filter(|it| !flags.except.contains(&it.name)).collect();
+    tenants.sort_by_key(|tenant| &tenant.name);
+    let mut restored = Vec::new();
+    let mut skipped = Vec::new();
+    for tenant in tenants {
+        let name = &tenant.name;
+        let line = match restorer.restore(tenant) {
+            Ok(Outcome::Restored(shown, until)) => {
+                restored.push(name);
+                let port = shown["port"].as_u64().map(|port| format!(", on port {port}")).unwrap_or_default();
+                format!("{name}: restored as of {}{port}\n", time::show(until))
+            }
+            Ok(Outcome::AlreadyRestored) => {
+                skipped.push(name);
+                format!("{name}: already restored\n")
+            }
+            Ok(Outcome::DeletedHere) => {
+                skipped.push(name);
+                format!("{name}: deleted in this cluster; recover it with `kontiki tenant undelete {name}`\n")
+            }
+            Err(failure) => {
+                eprintln!("Cannot restore tenant {name}: {}", failure.in_one_line());
+                failed.insert(name.clone(), failure.in_one_line());
+                // If the cluster is unavailable, every further tenant would only wait for a timeout.
+                let advice = "Repeat the command to continue with the remaining tenants".to_owned();
+                runtime.block_on(admin.find(name)).map_err(|failure| failure.advising(Some(advice)))?;
+                continue;
+            }
+        };
+        if !as_json {
+            print_text(&line)?;
+        }
+    }
+
+    let deleted = saved.deleted_names();
+    print_text(&if as_json {
+        format!("{}\n", json!({ "restored": restored, "skipped": skipped, "deleted": deleted, "failed": failed }))
+    } else {
+        format!(
+            "Tenants restored: {}, already present: {}, failed: {}. Deleted tenants left out: {}.\n",
+            restored.len(),
+            skipped.len(),
+            failed.len(),
+            deleted.len()
+        )
+    })?;
+    eprintln!(
+        "This command does not restore the default tenant. If that had keys or users, see `kontiki backup restore`"
+    );
+    if failed.is_empty() {
+        return Ok(());
+    }
+    let advice = "Fix the causes and repeat the command, or leave these tenants out with --except. For a tenant whose \
+                  port is unavailable, start the members with the former --tenant-ports, or use --without-ports";
+    let names = failed.into_keys().collect::<Vec<_>>().join(",");
+    Err(Failure::error(format!("these tenants were not restored: {names}")).advising(Some(advice.to_owned())))
+}
+
+/// The settings of the lost cluster.
+fn saved_settings(
+    destination: &Arc<dyn Destination>,
+    flags: &RestoreFlags,
+    target: Target,
+    list: &Value,
+) -> Result<SavedSettings, Failure> {
+    let own = list["cluster_lineage"].as_str().and_then(|id| u64::from_str_radix(id, 16).ok());
+    let until = if let Target::Time(moment) = target { Some(moment) } else { None };
+    let cluster = SavedCluster::choose(destination, flags.cluster.as_deref(), own, until).map_err(|error| {
+        let advice = "Set --from to the lost cluster's --backup-to. For the backups of release 0.1.2, which contain no \
+                      settings, add --without-settings";
+        let advice = matches!(error, RestoreError::NoSettings { .. }).then(|| advice.to_owned());
+        Failure::caused_by(error).advising(advice)
+    })?;
+    eprintln!(
+        "Restoring the tenants of cluster {}, whose settings were saved at {}",
+        cluster.name,
+        time::show(cluster.time)
+    );
+    Ok(cluster.settings)
+}
+
+/// The tenants in the response to `GET /tenants`, without those whose restore was interrupted.
+fn present(list: &Value) -> BTreeMap<String, Vec<Present>> {
+    let mut present: BTreeMap<String, Vec<Present>> = BTreeMap::new();
+    for tenant in list["tenants"].as_array().into_iter().flatten().filter(|tenant| tenant["state"] != "restoring") {
+        if let Some((name, owner)) = tenant["name"].as_str().zip(backups::owner(tenant)) {
+            let is_served = tenant["state"] == "serving";
+            present.entry(name.to_owned()).or_default().push(Present { lineage: lineage(owner.id), is_served });
+        }
+    }
+    present
+}
+
+impl Restorer<'_> {
+    fn restore(&mut self, tenant: &SavedTenant) -> Result<Outcome, Failure> {
+        let namesakes = self.present.get(&tenant.name).map_or(&[][..], Vec::as_slice);
+        let is_same = |present: &Present| present.lineage == lineage(tenant.id);
+        match namesakes.iter().find(|present| present.is_served) {
+            Some(served) if is_same(served) => return Ok(Outcome::AlreadyRestored),
+            Some(_) => return Err(Failure::error("this cluster has a different tenant with the same name")),
+            None if namesakes.iter().any(is_same) => return Ok(Outcome::DeletedHere),
+            None => {}
+        }
+        let point = RestorePoint::of_saved(&self.destination, tenant, self.target, time::now());
+        let point = point.map_err(Failure::caused_by)?;
+        let settings = self.settings_of(tenant);
+        let restore =
+            Restore { bump_revision: self.flags.bump_revision, settings: Some(settings.clone()), ..Restore::default() };
+        let restored = backups::restore(self.runtime, self.admin, &tenant.name, &point, &restore)?;
+        self.has_former_names = true;
+        for warning in restored.replayed.iter().flat_map(|text| text.lines()).filter(|it| it.starts_with("WARNING")) {
+            eprintln!("{}: {warning}", tenant.name);
+        }
+        backups::warn_of_missing_settings(&settings, &restored.tenant);
+        show::warn_of_quota(&restored.tenant);
+        let until = point.chain.until();
+        let until = if let Target::Time(moment) = self.target { moment.min(until) } else { until };
+        Ok(Outcome::Restored(restored.tenant, until))
+    }
+
+    fn settings_of(&self, tenant: &SavedTenant) -> RestoredSettings {
+        let mut settings = RestoredSettings { requires_port: true, ..self.saved.restored(tenant) };
+        if self.flags.without_ports {
+            settings.ports.clear();
+        }
+        if !self.has_former_names {
+            // The certificates of deleted tenants must stay revoked, also for later tenants with their names.
+            let served: BTreeSet<&str> = self.saved.served().map(|it| it.name.as_str()).collect();
+            let is_unused = |name: &str| !served.contains(name) && !self.present.contains_key(name);
+            settings.identities = self.saved.identities.of_tenants(|name| name == tenant.name || is_unused(name));
+        }
+        settings
+    }
+}
