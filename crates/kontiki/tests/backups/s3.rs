@@ -151,3 +151,37 @@ fn refusals_say_what_to_do() {
     std::fs::write(home.path().join(".aws/credentials"), file).unwrap();
     has(&list().unwrap(), "There are no backups");
 }
+
+#[tokio::test]
+async fn all_tenants_are_restored_from_an_encrypted_bucket() {
+    let mock = Mock::start();
+    let lost = Cluster::prepare(1, &[]);
+    let key = lost.directory().join("key");
+    std::fs::write(&key, crate::support::AGE_KEY).unwrap();
+    let key = format!("--backup-age-key-file={}", key.display());
+    let flags = ["--backup-to", PLACE, "--backup-s3-endpoint", &mock.endpoint, &key, OFTEN];
+    let member = Process::with_log(with_keys().args(lost.arguments(0)).args(flags), &lost.directory().join("m0.log"));
+    let command = |cluster: &Cluster, line: &str, more: &[&str]| {
+        outcome(with_keys().args(line.split(' ')).args(more).args(["--endpoints", &cluster.client_url(0)]))
+    };
+    until("the member serves", async || command(&lost, "ctl get key", &[]).ok()).await;
+    command(&lost, "tenant create shop --watches 7", &[]).unwrap();
+    let from = ["--from", PLACE, "--s3-endpoint", &mock.endpoint, &key];
+    let is_restorable = |value: &str| {
+        command(&lost, "tenant restore trial --of shop --replace --keep 0s", &from).ok()?;
+        command(&lost, "ctl --tenant trial get key", &[]).ok().filter(|text| text.contains(value))
+    };
+    for value in ["first", "second"] {
+        command(&lost, "ctl --tenant shop put key", &[value]).unwrap();
+        until("the value is saved", async || is_restorable(value)).await;
+    }
+    let has_settings = || backup(&mock, "verify", &["--all", &key]).ok().filter(|text| text.contains(".settings.age"));
+    until("the settings are saved", async || has_settings()).await;
+    drop(member);
+
+    let new = Cluster::start(1, &[]).await;
+    has(&command(&new, "tenant restore --all", &from[..4]).unwrap_err(), "is encrypted");
+    has(&command(&new, "tenant restore --all --except trial", &from).unwrap(), "shop: restored");
+    has(&command(&new, "ctl --tenant shop get key", &[]).unwrap(), "second");
+    has(&command(&new, "tenant show shop -w json", &[]).unwrap(), r#""watches":7"#);
+}

@@ -74,7 +74,7 @@ async fn a_tenant_that_is_restored_while_a_member_is_down_survives_the_loss_of_a
     let endpoint = format!("--endpoints={}", site.cluster.client_url(0));
     told(site.cluster.directory(), &["snapshot", "save", &endpoint, "default.db"]);
     site.cluster.kill(2);
-    site.insists("tenant restore copy --replace --snapshot default.db");
+    site.insists("tenant restore copy --replace --snapshot default.db --allow-other-tenant");
     site.cluster.kill(1);
     site.cluster.start_member(2).await;
     assert_eq!(site.get("copy", "key"), "value");

@@ -13,6 +13,7 @@ mod monitoring;
 mod quota;
 mod reassignment;
 mod recovery;
+mod restores;
 mod secured;
 mod survivors;
 

@@ -22,7 +22,7 @@ async fn a_fenced_tenant_is_served_again_after_undelete_restart_and_restore() {
         site.cluster.directory(),
         &["snapshot", "save", "former.db", "--tenant=former", "--endpoints", &site.cluster.client_url(0)],
     );
-    site.told("tenant restore shop --replace --snapshot former.db");
+    site.told("tenant restore shop --replace --snapshot former.db --allow-other-tenant");
     site.insists("ctl --tenant shop put after restore");
     assert_eq!(site.get("shop", "owner"), "first");
 }
