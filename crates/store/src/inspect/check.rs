@@ -116,7 +116,7 @@ const FETCH: &str = "start the member while a majority of the other members is r
     `kontiki backup restore` or `kontiki snapshot restore`";
 const FETCH_TENANT: &str = "start the member while a majority of the other members is running. The member fetches this \
     tenant's data from its peers. If the cluster has no other member, restore the tenant with `kontiki tenant restore \
-    --replace`";
+    --replace --latest`";
 const REPLACE: &str = "do not start this member. Either restore its data directory from a backup of the same member, \
     or remove the member from the cluster and add it again with an empty data directory (`etcdctl member remove`, then \
     `etcdctl member add`). If the remaining members have lost quorum, restore a snapshot on all members with `kontiki \
