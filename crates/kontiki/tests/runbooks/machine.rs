@@ -7,14 +7,20 @@ use super::page::Section;
 
 const MOVE_DATA_DIRECTORY: &str = "etcd/move-data-directory.md";
 
-/// Three members, of which the first one leads and can get the troubles of `trouble.c`.
-fn with_troubled_leader(settings: &str) -> Drill {
-    let mut drill = Drill::prepare(3, "http", settings);
+/// Members of which the first one can get the troubles of `trouble.c`.
+fn with_troubled_member(members: usize, settings: &str) -> Drill {
+    let mut drill = Drill::prepare(members, "http", settings);
     let library = drill.path(0, "/trouble.so");
     crate::support::build_trouble(&library);
     drill.cluster.set_variable(0, "LD_PRELOAD", library);
     drill.cluster.set_variable(0, "MACHINE", drill.path(0, ""));
     drill.start_all();
+    drill
+}
+
+/// Three such members, of which the first one leads.
+fn with_troubled_leader(settings: &str) -> Drill {
+    let drill = with_troubled_member(3, settings);
     drill.shell.until(&format!("kontiki ctl move-leader {}", drill.id(0)), |succeeded, _| succeeded);
     drill
 }
@@ -128,8 +134,10 @@ fn slow_disk_with_tenants() {
     drop(load);
 
     drill.put("before", "kept");
-    let move_leader = drill.data_commands(&mut page);
+    let move_leader = page.commands();
     drill.shell.until(&drill.filled(0, &move_leader, &[("ID", &drill.id(1))]), |succeeded, _| succeeded);
+    drill.on(0, page.quotes("systemctl stop kontiki"), &[]);
+    drill.put("meanwhile", "written");
     std::fs::create_dir(drill.path(0, "/var/lib/kontiki/ssd")).unwrap();
     let mut move_all = Section::under(MOVE_DATA_DIRECTORY, "Move the data directory");
     for _ in 0..3 {
@@ -139,7 +147,7 @@ fn slow_disk_with_tenants() {
 
     drill.cluster.kill(2);
     drill.put("after", "on-the-fast-disk");
-    assert_eq!(drill.get(0, "before"), "kept");
+    assert_eq!([drill.get(0, "before"), drill.get(0, "meanwhile")], ["kept", "written"]);
     drill.on(0, "grep -r -q on-the-fast-disk /var/lib/kontiki/ssd/data/member/tenants/wal", &[]);
 }
 
@@ -179,9 +187,8 @@ fn clock_jump() {
 
 #[test]
 fn clock_jump_with_tenants() {
-    let drill = with_troubled_leader("auto-compaction-retention: 1h").with_tenant();
-    drill.shell.until(&format!("{} move-leader {}", drill.ctl, drill.id(0)), |succeeded, _| succeeded);
-    clock_jumps(drill);
+    // Only in a single-member cluster is the tenant's leader certain to be the member with the wrong clock.
+    clock_jumps(with_troubled_member(1, "auto-compaction-retention: 1h").with_tenant());
 }
 
 fn clock_jumps(mut drill: Drill) {

@@ -120,7 +120,8 @@ impl<'a> Case<'a> {
     pub fn hand_over(&self, visit: &Visit, is_better: impl Fn(&Visit) -> bool) -> Option<String> {
         let mut followers = self.report.rows.iter().filter(|row| row.role == Role::Follower);
         let other = followers.find(|row| self.visit(row.id).is_some_and(&is_better))?;
-        let leads = visit.id == Some(self.report.leader);
+        // Only the default tenant's leader can be moved by hand.
+        let leads = visit.id == Some(self.report.leader) && self.settings.tenant.is_none();
         leads.then(|| self.command_at("ctl", &visit.endpoint, &format!("move-leader {:x}", other.id)))
     }
 
