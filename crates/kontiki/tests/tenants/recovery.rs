@@ -125,6 +125,7 @@ async fn wrong_directories_are_refused_and_a_failed_recovery_can_be_repeated() {
     refuses(&format!("recover --data-dir new {own} {foreign}"), "specify only members of one cluster");
     refuses(&format!("recover --data-dir new {own} earlier"), "different cluster lineages");
     refuses(&format!("recover --data-dir old0 {own}"), "must not be changed");
+    refuses(&format!("recover --data-dir new/../old0/inner {own}"), "must not be changed");
     refuses(&format!("recover --data-dir new --wal-dir old-wal {own}"), "must not be changed");
     refuses(&format!("recover --data-dir earlier {own}"), "already contains a member");
     assert!(!place.join("new").exists());

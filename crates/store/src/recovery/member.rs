@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 
 use kontiki_engine::{Payload, decode_payload};
@@ -140,11 +140,18 @@ fn check_target(options: &RecoveryOptions, paths: &Paths, survivors: &[Survivor]
     Ok(())
 }
 
-/// The absolute form of a path without symbolic links. Its end does not have to exist.
+/// The absolute form of a path without symbolic links or `..`. No part of it has to exist.
 fn resolve(path: &Path) -> io::Result<PathBuf> {
-    let path = std::path::absolute(path)?;
-    let existing = |start: &Path| Some(start.canonicalize().ok()?.join(path.strip_prefix(start).ok()?));
-    Ok(path.ancestors().find_map(existing).unwrap_or_else(|| path.clone()))
+    let mut resolved = PathBuf::new();
+    for component in std::path::absolute(path)?.components() {
+        if component == Component::ParentDir {
+            resolved.pop();
+            continue;
+        }
+        resolved.push(component);
+        resolved = resolved.canonicalize().unwrap_or(resolved);
+    }
+    Ok(resolved)
 }
 
 /// Removes what an earlier attempt has left, and writes the marker.
