@@ -122,7 +122,7 @@ fn wrong_restore() {
 #[test]
 fn accidental_deletion() {
     let mut page = Section::page("etcd/runbooks/accidental-deletion.md");
-    let mut drill = Drill::start(1, "backup-to: /var/backups/kontiki\nbackup-interval: 1s").with_tenant();
+    let mut drill = Drill::start(1, "backup-to: /var/backups/kontiki\nbackup-changes-interval: 100ms").with_tenant();
     let ctl = drill.ctl.clone();
     let all = ALL.replace("kontiki ctl", &ctl);
     drill.shell.run(&KEYS.replace("kontiki ctl", &ctl));
