@@ -189,7 +189,7 @@ const parts = {
     await tenant(cluster, 'create', 'small', '--quota=1MiB');
     for (let number = 0; number < 15; number++) await ctl(cluster, '--tenant=small', 'put', 'key', 'x'.repeat(100000)).catch(() => {});
     const page = await open(browser, cluster.url);
-    await page.getByRole('link', { name: 'Tenants' }).click();
+    await page.getByRole('link', { name: 'Tenants', exact: true }).click();
     await page.getByText('61 tenants').waitFor();
     await page.locator('.tenants tbody tr:first-child', { hasText: /^smallFull/ }).waitFor();
     await picture(page, 'etcd-tenants');
