@@ -12,6 +12,8 @@ use tokio::task::JoinSet;
 
 const PREFIX_BYTES: usize = 5;
 const DEFAULT_WINDOW: u32 = 65_535;
+/// Enough for the response that creates a watch, so that the server goes on to its events.
+const STALLED_WINDOW: u32 = 256;
 
 /// One connection, which closes when this is dropped.
 pub struct RawClient {
@@ -28,13 +30,13 @@ pub struct OpenCall {
 }
 
 impl RawClient {
-    /// Connects to a tenant. Unless the client `reads`, the server can send it nothing but headers.
+    /// Connects to a tenant. Unless the client `reads`, the server can send it only the first bytes of each response.
     pub async fn new<S>(socket: S, tenant: &str, reads: bool) -> io::Result<RawClient>
     where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
         let mut builder = h2::client::Builder::new();
-        builder.initial_window_size(if reads { DEFAULT_WINDOW } else { 0 });
+        builder.initial_window_size(if reads { DEFAULT_WINDOW } else { STALLED_WINDOW });
         let (requests, connection) = builder.handshake(socket).await.map_err(io::Error::other)?;
         let mut tasks = JoinSet::new();
         tasks.spawn(connection);

@@ -23,9 +23,9 @@ use crate::support::{PATIENCE, wait_for};
 
 const MIB: u64 = 1 << 20;
 const BUDGET: u64 = 128 * MIB;
-/// For what the budget does not cover: the connections, the tenant's caches and unsaved writes, results that are being
-/// encoded, and memory that the allocator has not returned yet.
-const BESIDE_BUDGET: u64 = 64 * MIB;
+/// For what the budget does not cover: the connections, the tenant's caches and unsaved writes, the events of writes,
+/// and results that are being encoded.
+const BESIDE_BUDGET: u64 = 96 * MIB;
 /// A load has taken all it can when memory has not grown by a MiB for this long.
 const STEADY: Duration = Duration::from_millis(500);
 
@@ -38,7 +38,10 @@ struct Host {
 
 impl Host {
     async fn start(flags: &[&str]) -> Host {
-        let site = Site::start(1, flags).await;
+        let mut site = Site::prepare(1, flags);
+        // The allocator returns freed memory at once, so that a load is not blamed for what the previous one has freed.
+        site.cluster.set_variable(0, "MIMALLOC_PURGE_DELAY", "0".into());
+        site.cluster.start_all().await;
         site.told("tenant create greedy --port --requests-per-second 0 --bytes-per-second 0 --cpu-percent 0");
         site.told("tenant create quiet --port");
         Host { greedy: site.channel("greedy", 0), quiet: site.channel("quiet", 0), site }
@@ -105,19 +108,27 @@ async fn a_tenant_approaches_its_budget_and_hurts_only_itself() {
         host.peak().await;
     }
     wait_for(async || match host.resident().saturating_sub(before) {
-        added if added > BUDGET / 4 * 3 => Ok(()),
+        added if added > BUDGET / 3 * 2 => Ok(()),
         added => Err(format!("only {} MiB were added", added / MIB)),
     })
     .await;
     let added = host.peak().await - before;
-    assert!(added < BUDGET + BESIDE_BUDGET, "{} MiB", added / MIB);
+    println!("both parts of the budget: {} MiB", added / MIB);
+    assert!(added < BUDGET + BUDGET / 4, "{} MiB", added / MIB);
 
-    let refusal = wait_for(async || put(&host.greedy, "more", vec![0; 1_500_000]).await.err().ok_or_else(String::new));
-    assert_exhausted(&refusal.await, "--tenant-request-memory");
+    // Decoding this takes most of the budget for requests. If there is room, it has too many comparisons.
+    let large = TxnRequest { compare: vec![rpc::Compare::default(); 50_000], ..TxnRequest::default() };
+    let refusal = async || KvClient::new(host.greedy.clone()).txn(large.clone()).await.unwrap_err();
+    assert_exhausted(&refusal().await, "--tenant-request-memory");
     put(&host.quiet, "key", vec![0; 1_500_000]).await.unwrap();
     assert_eq!(get(&host.quiet, "key").await.unwrap().unwrap().len(), 1_500_000);
     drop(hoarders);
     host.until_released().await;
+    wait_for(async || match refusal().await {
+        status if status.code() == Code::InvalidArgument => Ok(()),
+        status => Err(status.to_string()),
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

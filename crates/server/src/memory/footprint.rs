@@ -42,8 +42,9 @@ pub(crate) fn of_method(method: Method) -> Extent {
     }
 }
 
+/// A put that keeps the value reads that value too.
 pub(crate) fn of_put(request: &rpc::PutRequest) -> Extent {
-    if request.prev_kv { Extent::VALUE } else { Extent::NOTHING }
+    if request.prev_kv || request.ignore_value { Extent::VALUE } else { Extent::NOTHING }
 }
 
 pub(crate) fn of_delete(request: &rpc::DeleteRangeRequest) -> Extent {
