@@ -98,7 +98,7 @@ impl State {
         assert!(!self.is_stand_in, "one thread at a time applies commands");
         let stand_in = State {
             view: self.view.clone(),
-            fences: Fences::none(),
+            fences: self.fences.for_readers(),
             arena: Arena::default(),
             auth: self.auth.clone(),
             alarms: self.alarms.clone(),

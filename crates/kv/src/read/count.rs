@@ -9,6 +9,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
+use std::sync::Arc;
 
 use crate::error::KvError;
 use crate::read::key_scan::{self, KeyScan};
@@ -26,8 +27,8 @@ const LIVE_MIN: u32 = if cfg!(test) { 3 } else { LIVE_MAX / 5 };
 /// The blocks.
 #[derive(Debug)]
 pub(crate) struct Fences {
-    /// By fence. The first fence is empty, so every key is in a block.
-    blocks: BTreeMap<Box<[u8]>, Block>,
+    /// By fence. The first fence is empty, so every key is in a block. A stand-in shares them until they change.
+    blocks: Arc<BTreeMap<Box<[u8]>, Block>>,
     /// Fences whose row is out of date, each once.
     dirty: Vec<Box<[u8]>>,
     /// Fences that were removed since the last checkpoint.
@@ -44,7 +45,7 @@ struct Oversize {
     key: Box<[u8]>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Block {
     live: u32,
     dirty: bool,
@@ -88,12 +89,12 @@ impl Fences {
             let (fence, row) = row?;
             blocks.insert(fence, Block { live: decode_live(&row)?, dirty: false });
         }
-        Ok(Fences { blocks, dirty: Vec::new(), removed: Vec::new(), oversize: Vec::new() })
+        Ok(Fences { blocks: Arc::new(blocks), dirty: Vec::new(), removed: Vec::new(), oversize: Vec::new() })
     }
 
-    /// No blocks, so that ranges are counted key by key. Such fences must not be changed.
-    pub(crate) fn none() -> Fences {
-        Fences { blocks: BTreeMap::new(), dirty: Vec::new(), removed: Vec::new(), oversize: Vec::new() }
+    /// A copy of the blocks that is used only to count keys.
+    pub(crate) fn for_readers(&self) -> Fences {
+        Fences { blocks: Arc::clone(&self.blocks), dirty: Vec::new(), removed: Vec::new(), oversize: Vec::new() }
     }
 
     /// Counts a new key.
@@ -150,7 +151,7 @@ impl Fences {
     pub(crate) fn take_changes(&mut self) -> Vec<(Box<[u8]>, Option<u32>)> {
         let mut changes: Vec<_> = self.removed.drain(..).map(|fence| (fence, None)).collect();
         for fence in self.dirty.drain(..) {
-            if let Some(block) = self.blocks.get_mut(&fence) {
+            if let Some(block) = Arc::make_mut(&mut self.blocks).get_mut(&fence) {
                 block.dirty = false;
                 changes.push((fence, Some(block.live)));
             }
@@ -159,8 +160,7 @@ impl Fences {
     }
 
     fn change(&mut self, key: &[u8], change: impl FnOnce(u32) -> u32) -> u32 {
-        let (fence, block) = self
-            .blocks
+        let (fence, block) = Arc::make_mut(&mut self.blocks)
             .range_mut::<[u8], _>((Bound::Unbounded, Bound::Included(key)))
             .next_back()
             .expect("the first fence is before every key");
@@ -185,7 +185,7 @@ impl Fences {
             return;
         }
         let (fence, live) = (fence.clone(), block.live);
-        self.blocks.remove(&fence);
+        Arc::make_mut(&mut self.blocks).remove(&fence);
         self.change(&fence, |previous| previous + live); // the fence, taken as a key, is now in the previous block
         self.removed.push(fence);
     }
@@ -214,7 +214,7 @@ impl Fences {
         let (new, kept) = if key::user_key(&last) == key { (key.to_vec(), live - 1) } else { (middle, live / 2) };
         self.change(&fence, |_| kept);
         self.dirty.push(new.clone().into());
-        self.blocks.insert(new.into(), Block { live: live - kept, dirty: true });
+        Arc::make_mut(&mut self.blocks).insert(new.into(), Block { live: live - kept, dirty: true });
         Ok(())
     }
 }

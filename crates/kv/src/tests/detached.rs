@@ -27,12 +27,12 @@ fn readers_see_nothing_until_the_state_is_attached() {
     apply_to(&mut detached, &delete("k00", "k30"));
     apply_to(&mut detached, &Command::Auth(AuthCommand::RoleAdd { name: "crew".into() }));
 
-    let _long_command = detached.batch();
+    let long_command = detached.batch();
     assert_eq!(reader.range(&first).unwrap(), before);
     assert!(reader.events(before.1 + 1, 10, 1 << 20).unwrap().events.is_empty());
     assert!(reader.role("crew").is_none());
     assert_eq!(reader.take_journal(), Some(Vec::new()));
-    drop(_long_command);
+    drop(long_command);
 
     machine.kv.attach(&mut detached);
     assert_eq!(reader.range(&first).unwrap().0.count, 10);
@@ -59,6 +59,22 @@ fn a_checkpoint_can_finish_while_the_state_is_detached() {
     assert_eq!(machine.rows("keys"), 40);
     assert_eq!(machine.kv.digest(), expected.kv.digest());
     assert_eq!(machine.range(&get("k", "l")), expected.range(&get("k", "l")));
+}
+
+#[test]
+fn a_stand_in_counts_keys_as_quickly_as_the_real_state() {
+    let mut machine = filled();
+    let pages_read = |machine: &Machine| {
+        let pauses = Rc::new(Cell::new(0));
+        let counted = Rc::clone(&pauses);
+        let count = RangeRequest { count_only: true, ..get("k", "l") };
+        let found = with_pauses(move || counted.set(counted.get() + 1), || machine.range(&count)).unwrap();
+        (found.count, pauses.get())
+    };
+    let before = pages_read(&machine);
+    let mut detached = machine.kv.detach();
+    apply_to(&mut detached, &delete("k", "l"));
+    assert_eq!(pages_read(&machine), before);
 }
 
 #[test]
