@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
-use kontiki_store::tenants::{Limits, run_yielding};
+use kontiki_store::tenants::{Breadth, Limits, run_yielding};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -42,16 +42,21 @@ impl Mode {
         Mode { lane, may_block: false, waits_in_full: false }
     }
 
-    /// For a task that the current call spawns. In the bulk lane, such a task reads a range.
+    /// For a task that the current call spawns. In a lane for long calls, such a task reads a range.
     pub fn inherited() -> Mode {
         let lane = MODE.get().lane;
-        Mode { lane, may_block: lane == Lane::Bulk, waits_in_full: lane == Lane::Bulk }
+        Mode { lane, may_block: lane.is_long(), waits_in_full: lane.is_long() }
     }
 }
 
 thread_local! {
     /// The mode of the future that this thread is polling.
     static MODE: Cell<Mode> = const { Cell::new(UNMETERED) };
+}
+
+/// The lane of the call that this thread is polling.
+pub(crate) fn current_lane() -> Lane {
+    MODE.get().lane
 }
 
 const UNMETERED: Mode = Mode { lane: Lane::Ordinary, may_block: false, waits_in_full: false };
@@ -74,10 +79,10 @@ pub(crate) struct Share {
     account: Mutex<Account>,
     queues: [Queue; Lane::COUNT],
     open: Semaphore,
-    /// For the one read that may run on a background thread.
-    background: Arc<Semaphore>,
-    /// For the one write that may cover a range of keys.
-    range_write: Arc<Semaphore>,
+    /// For the one read of each breadth that may run on a background thread.
+    background: [Arc<Semaphore>; Breadth::COUNT],
+    /// For the one write of each breadth that may cover a range of keys.
+    range_write: [Arc<Semaphore>; Breadth::COUNT],
 }
 
 impl Share {
@@ -92,8 +97,8 @@ impl Share {
             account: Mutex::new(Account::new(limits, Instant::now())),
             queues: std::array::from_fn(queue),
             open: Semaphore::new(OPEN_MAX),
-            background: Arc::new(Semaphore::new(1)),
-            range_write: Arc::new(Semaphore::new(1)),
+            background: std::array::from_fn(|_| Arc::new(Semaphore::new(1))),
+            range_write: std::array::from_fn(|_| Arc::new(Semaphore::new(1))),
         }
     }
 
@@ -121,7 +126,7 @@ impl Share {
         self.account().time_to_pay(lane)
     }
 
-    /// Only the bulk lane can owe this much.
+    /// Only the lanes for long calls can owe this much.
     fn is_deep_in_debt(&self, lane: Lane) -> bool {
         self.account().debt(lane) > SHORT_DEBT_MAX
     }
@@ -147,28 +152,28 @@ impl Share {
         None
     }
 
-    /// Waits until the bulk lane has paid what it owes. This takes no lock, because [`Share::meter`] could need that
+    /// Waits until a lane has paid what it owes. This takes no lock, because [`Share::meter`] could need that
     /// lock to poll the caller.
-    async fn until_bulk_is_paid(&self) {
-        while self.is_deep_in_debt(Lane::Bulk) {
+    async fn until_paid(&self, lane: Lane) {
+        while self.is_deep_in_debt(lane) {
             tokio::time::sleep(POLL).await;
         }
-        let debt = self.debt(Lane::Bulk);
+        let debt = self.debt(lane);
         if !debt.is_zero() {
             tokio::time::sleep(debt).await;
         }
     }
 
     /// Waits until the tenant may occupy a background thread, for as long as the result exists.
-    pub async fn background_turn(&self) -> Option<OwnedSemaphorePermit> {
-        let turn = Arc::clone(&self.background).acquire_owned().await.ok();
-        self.until_bulk_is_paid().await;
+    pub async fn background_turn(&self, breadth: Breadth) -> Option<OwnedSemaphorePermit> {
+        let turn = Arc::clone(&self.background[breadth as usize]).acquire_owned().await.ok();
+        self.until_paid(Lane::of(breadth)).await;
         turn
     }
 
     /// Waits until the tenant's earlier range writes at this member have ended.
-    pub async fn range_write_turn(&self) -> Option<OwnedSemaphorePermit> {
-        Arc::clone(&self.range_write).acquire_owned().await.ok()
+    pub async fn range_write_turn(&self, breadth: Breadth) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.range_write[breadth as usize]).acquire_owned().await.ok()
     }
 
     /// Counts a call for as long as the result exists. None if there are too many.
@@ -186,17 +191,17 @@ impl Share {
         true
     }
 
-    /// Moves the current call to the bulk lane, and waits until it may begin there. False if too many wait.
-    pub async fn move_to_bulk(&self) -> bool {
+    /// Moves the current call to another lane, and waits until it may begin there. False if too many wait.
+    pub async fn move_to(&self, lane: Lane) -> bool {
         let mode = MODE.get();
-        if mode.lane == Lane::Bulk {
+        if mode.lane == lane {
             return true;
         }
         // Otherwise a flood of lists would use up the request rate of the calls behind them.
         self.account().refund_call(mode.lane);
-        let is_admitted = self.admit(Lane::Bulk).await;
+        let is_admitted = self.admit(lane).await;
         if is_admitted {
-            MODE.set(Mode { lane: Lane::Bulk, ..MODE.get() });
+            MODE.set(Mode { lane, ..MODE.get() });
         }
         is_admitted
     }
@@ -296,11 +301,13 @@ mod tests {
         share.spend_processor(Lane::Bulk, Duration::from_secs(5));
         let others = async {
             assert!(share.admit(Lane::Vital).await);
+            assert!(share.admit(Lane::Narrow).await);
+            assert!(share.background_turn(Breadth::Narrow).await.is_some());
             assert!(share.admit(Lane::Ordinary).await);
             share.meter(Mode::of(Lane::Bulk), async {}).await;
         };
         tokio::select! {
-            _ = share.meter(Mode::of(Lane::Ordinary), share.move_to_bulk()) => panic!("a list began"),
+            _ = share.meter(Mode::of(Lane::Ordinary), share.move_to(Lane::Bulk)) => panic!("a list began"),
             finished = tokio::time::timeout(PATIENCE, others) => finished.unwrap(),
         }
     }

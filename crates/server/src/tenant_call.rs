@@ -36,13 +36,14 @@ pub(crate) async fn grpc(
     request: Request<RecvStream>,
     respond: SendResponse<Bytes>,
 ) -> Rest {
-    let mode = Mode::of(selection.lane);
+    let lane = selection.lane;
+    let mode = Mode::of(lane);
     let (head, body) = request.into_parts();
     let mut unread = Some(body);
     let mut spool = None;
     let charge = |tenant| {
-        let memory = default.settings.budgets.enter(tenant, &arrival.streams, &head)?;
-        spool = unread.take().map(|body| Spool::new(body, memory.requests()));
+        let memory = default.settings.budgets.enter(tenant, lane, &arrival.streams, &head)?;
+        spool = unread.take().map(|body| Spool::new(body, memory.new_charge()));
         Ok(memory)
     };
     let server = selection.server(default, Metadata::read(&head.headers).ok().as_ref(), charge).await;
@@ -81,13 +82,14 @@ pub(crate) async fn http(
     kind: ListenerKind,
     request: Request<Body>,
 ) -> Response<Body> {
-    let mode = Mode::of(selection.lane);
+    let lane = selection.lane;
+    let mode = Mode::of(lane);
     let (head, mut body) = request.into_parts();
     let charge = |tenant| {
-        let memory = default.settings.budgets.enter(tenant, &arrival.streams, &head)?;
+        let memory = default.settings.budgets.enter(tenant, lane, &arrival.streams, &head)?;
         // With HTTP/1, an unread body stays in the socket.
         body = match std::mem::replace(&mut body, Body::from(Bytes::new())) {
-            Body::Http2(stream) => Body::Spooled(Spool::new(stream, memory.requests())),
+            Body::Http2(stream) => Body::Spooled(Spool::new(stream, memory.new_charge())),
             other => other,
         };
         Ok(memory)

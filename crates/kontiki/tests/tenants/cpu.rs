@@ -14,7 +14,7 @@ use kontiki_api::rpc::{
 use tokio::task::JoinSet;
 use tonic::transport::Channel;
 
-use super::{Site, get, put};
+use super::{Site, get, lock_request, oldest_key, put};
 use crate::support::PATIENCE;
 
 fn put_operation(key: String) -> RequestOp {
@@ -76,12 +76,14 @@ async fn a_long_transaction_blocks_nobody_and_is_charged_in_full() {
     let mut next = tokio::spawn(async move { client.delete_range(delete).await });
     assert!(tokio::time::timeout(Duration::from_secs(3), &mut next).await.is_err());
     assert!(get(&loud, "done").await.unwrap().is_some());
+    KvClient::new(loud.clone()).txn(lock_request("first")).await.unwrap();
+    assert!(!next.is_finished(), "the lock has waited for the debt of the transaction");
     site.told("tenant set loud --cpu-percent 0");
     tokio::time::timeout(PATIENCE, next).await.unwrap().unwrap().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn health_checks_and_lease_renewals_overtake_throttled_lists() {
+async fn health_checks_lease_renewals_and_locks_overtake_throttled_lists() {
     let site = Site::start(1, &[]).await;
     site.told("tenant create shop --port --requests-per-second 10 --cpu-percent 0");
     let channel = site.channel("shop", 0);
@@ -102,6 +104,8 @@ async fn health_checks_and_lease_renewals_overtake_throttled_lists() {
     let mut renewals = leases.lease_keep_alive(stream::iter([LeaseKeepAliveRequest { id }])).await.unwrap();
     assert_eq!(renewals.get_mut().message().await.unwrap().unwrap().ttl, 600);
     get(&channel, "health").await.unwrap();
+    KvClient::new(channel.clone()).txn(lock_request("first")).await.unwrap();
+    KvClient::new(channel.clone()).range(oldest_key("lock")).await.unwrap();
     while lists.try_join_next().is_some() {}
     assert!(lists.len() > 300, "only {} lists were still waiting", lists.len());
 }

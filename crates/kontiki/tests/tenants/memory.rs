@@ -13,12 +13,13 @@ use kontiki_api::rpc::maintenance_client::MaintenanceClient;
 use kontiki_api::rpc::request_op::Request;
 use kontiki_api::rpc::{self, RequestOp, TxnRequest};
 use kontiki_lab_processes::hoards::{self, Hoard, Hoarders};
-use kontiki_lab_processes::raw_client::RawClient;
+use kontiki_lab_processes::raw_client::{RawClient, framed, watch_request};
+use prost::Message;
 use tokio::net::TcpStream;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use super::{Site, get, put};
+use super::{Site, get, lock_request, oldest_key, put};
 use crate::support::{PATIENCE, wait_for};
 
 const MIB: u64 = 1 << 20;
@@ -168,6 +169,55 @@ async fn unread_lists_do_not_stop_gets_and_renewals() {
     assert!(get(&host.greedy, "big/0").await.unwrap().is_some());
     let mut renewals = leases.lease_keep_alive(stream::iter([rpc::LeaseKeepAliveRequest { id }])).await.unwrap();
     assert_eq!(renewals.get_mut().message().await.unwrap().unwrap().ttl, 600);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_paused_client_does_not_stop_lists_locks_and_watches() {
+    let host = Host::filled().await;
+    let connect =
+        async |reads| RawClient::new(TcpStream::connect(host.address()).await.unwrap(), "greedy", reads).await;
+    let mut paused = connect(false).await.unwrap();
+    let mut calls = Vec::new();
+    for (path, count) in [("/etcdserverpb.KV/Range", 12), ("/etcdserverpb.KV/RangeStream", 3)] {
+        for _ in 0..count {
+            calls.push(paused.call(path, framed(&hoards::all_keys().encode_to_vec()), true).await.unwrap());
+        }
+    }
+    host.peak().await;
+
+    let others = async {
+        let mut client = KvClient::new(host.greedy.clone());
+        client.txn(lock_request("first")).await.unwrap();
+        assert_eq!(client.range(oldest_key("big")).await.unwrap().into_inner().kvs[0].key, "big/0");
+        connect(true).await.unwrap().watch("key".to_owned()).await.unwrap();
+        assert_eq!(host.list().await.unwrap(), hoards::KEYS);
+    };
+    // After 20 seconds, the member would close the paused connection.
+    tokio::time::timeout(Duration::from_secs(18), others).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn writes_and_gets_succeed_while_watches_overdraw_the_budget() {
+    // The pool for responses has about 10 MiB.
+    let host = Host::start(&["--tenant-request-memory=16MiB", "--max-request-bytes=16384"]).await;
+    for number in 0..800 {
+        put(&host.greedy, &format!("big/{number}"), vec![0; 16_000]).await.unwrap();
+    }
+    let rpc::RangeRequest { key, range_end, .. } = hoards::all_keys();
+    let create =
+        rpc::WatchCreateRequest { key: key.clone(), range_end: range_end.clone(), prev_kv: true, ..Default::default() };
+    let mut paused = RawClient::new(TcpStream::connect(host.address()).await.unwrap(), "greedy", false).await.unwrap();
+    let _watch = paused.call("/etcdserverpb.Watch/Watch", watch_request(create), false).await.unwrap();
+    host.peak().await;
+    let mut client = KvClient::new(host.greedy.clone());
+    client.delete_range(rpc::DeleteRangeRequest { key, range_end, prev_kv: false }).await.unwrap();
+    host.peak().await;
+
+    let write = |number: usize| rpc::PutRequest { key: number.to_string().into(), ..Default::default() };
+    let success = (0..128).map(|number| RequestOp { request: Some(Request::RequestPut(write(number))) }).collect();
+    client.txn(TxnRequest { success, ..TxnRequest::default() }).await.unwrap();
+    let read = tokio::time::timeout(Duration::from_secs(10), get(&host.greedy, "127")).await;
+    assert!(read.unwrap().unwrap().is_some());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -19,7 +19,9 @@ mod survivors;
 
 use std::path::PathBuf;
 
-use kontiki_api::rpc::{PutRequest, RangeRequest};
+use kontiki_api::rpc::range_request::{SortOrder, SortTarget};
+use kontiki_api::rpc::request_op::Request;
+use kontiki_api::rpc::{PutRequest, RangeRequest, RequestOp, TxnRequest};
 use serde_json::Value;
 use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
@@ -110,6 +112,24 @@ impl Site {
     async fn metric(&self, at: usize, name: &str) -> Option<f64> {
         let text = http_get(self.cluster.client_port(at), "/metrics").await.ok()?;
         text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
+    }
+}
+
+/// The transaction with which etcd's clients take a lock: it also reads the oldest key of the queue.
+fn lock_request(key: &str) -> TxnRequest {
+    let put = PutRequest { key: format!("lock/{key}").into(), ..PutRequest::default() };
+    let success = [Request::RequestPut(put), Request::RequestRange(oldest_key("lock"))];
+    TxnRequest { success: success.map(|request| RequestOp { request: Some(request) }).into(), ..TxnRequest::default() }
+}
+
+fn oldest_key(directory: &str) -> RangeRequest {
+    RangeRequest {
+        key: format!("{directory}/").into(),
+        range_end: format!("{directory}0").into(),
+        limit: 1,
+        sort_order: SortOrder::Ascend.into(),
+        sort_target: SortTarget::Create.into(),
+        ..RangeRequest::default()
     }
 }
 

@@ -11,9 +11,10 @@ use crate::read::view::View;
 use crate::request::{KeyValue, RangeRequest, RangeResult, SortOrder, SortTarget, Span, span};
 use crate::rows::key;
 
-/// A sort keeps at least this many keys, even if the limit is lower, because sorting again and again for a few keys is
-/// not worth it.
-const KEEP_MIN: usize = if cfg!(test) { 2 } else { 1024 };
+/// A limited sort drops its surplus only when it has this many keys or bytes, because sorting again and again for a few
+/// small keys is not worth it.
+const SORTED_KEYS_MIN: usize = if cfg!(test) { 4 } else { 2048 };
+const SORTED_BYTES_MIN: usize = 256 << 10;
 
 /// Reads a range. `outline` describes it in blocks of the latest revision, if possible. If the response has no room for
 /// the result, the result is empty, and reading stops early.
@@ -72,7 +73,7 @@ fn reads_all(request: &RangeRequest) -> bool {
 /// together.
 fn keep(request: &RangeRequest) -> usize {
     match usize::try_from(request.limit) {
-        Ok(limit) if limit > 0 && reads_all(request) => limit.saturating_add(1).max(KEEP_MIN),
+        Ok(limit) if limit > 0 && reads_all(request) => limit.saturating_add(1),
         Ok(_) | Err(_) => usize::MAX,
     }
 }
@@ -208,7 +209,7 @@ fn read_keys(
             held += kv.held_bytes();
             kvs.push(kv);
         }
-        if kvs.len() >= keep.saturating_mul(2) {
+        if kvs.len() >= keep.saturating_mul(2) && (kvs.len() >= SORTED_KEYS_MIN || held >= SORTED_BYTES_MIN) {
             sort(request, &mut kvs);
             kvs.truncate(keep);
             held = held_bytes(&kvs);

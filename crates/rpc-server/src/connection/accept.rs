@@ -122,11 +122,21 @@ async fn enter_unless_stopped(raw: PlainSocket, client: Option<SocketAddr>, port
 
 async fn serve(entered: Entered, port: &Port) {
     let Some(_counted) = port.service.enter(&entered.arrival) else { return };
-    match entered.http2 {
-        true if port.settings.http2 => http2::serve(entered.socket, port, &entered.arrival).await,
-        // Boxed, or every HTTP/2 connection would have room for this future.
-        false if port.settings.http1 => Box::pin(http1::serve(entered.socket, port, &entered.arrival)).await,
-        true | false => {}
+    let Entered { socket, http2, arrival } = entered;
+    let serving = async {
+        match http2 {
+            true if port.settings.http2 => http2::serve(socket, port, &arrival).await,
+            // Boxed, or every HTTP/2 connection would have room for this future.
+            false if port.settings.http1 => Box::pin(http1::serve(socket, port, &arrival)).await,
+            true | false => {}
+        }
+    };
+    tokio::select! {
+        biased;
+        () = serving => {}
+        () = arrival.streams.eviction.requested() => {
+            tracing::info!("closed a connection whose unread responses hold up its tenant's other clients");
+        }
     }
 }
 

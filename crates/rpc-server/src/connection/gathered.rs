@@ -10,6 +10,8 @@ use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use crate::connection::stream_ends::StreamEnds;
+
 /// Largest number of bytes that are collected.
 const GATHERED_BYTES_MAX: usize = 64 << 10;
 /// Longer pieces are written at once and not copied, together with what was collected before. A frame of a long
@@ -35,6 +37,7 @@ struct Held<S> {
     last_length: usize,
     /// True if the library's last write had to wait.
     is_blocked: bool,
+    ends: StreamEnds,
 }
 
 impl<S> Clone for Gathered<S> {
@@ -45,8 +48,16 @@ impl<S> Clone for Gathered<S> {
 
 impl<S> From<S> for Gathered<S> {
     fn from(io: S) -> Gathered<S> {
-        let held =
-            Held { io, bytes: Vec::new(), gone: 0, holds: false, flushes: false, last_length: 0, is_blocked: false };
+        let held = Held {
+            io,
+            bytes: Vec::new(),
+            gone: 0,
+            holds: false,
+            flushes: false,
+            last_length: 0,
+            is_blocked: false,
+            ends: StreamEnds::default(),
+        };
         Gathered(Arc::new(Mutex::new(held)))
     }
 }
@@ -67,6 +78,11 @@ impl<S> Gathered<S> {
     /// True if the library has more to write than the other side accepts.
     pub(crate) fn is_blocked(&self) -> bool {
         self.held().is_blocked
+    }
+
+    /// The number of responses that the library has finished writing since the last call.
+    pub(crate) fn take_ended(&self) -> isize {
+        std::mem::take(&mut self.held().ends.count)
     }
 
     /// Both clones belong to one task, so this never blocks.
@@ -148,6 +164,13 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Gathered<S> {
         if length > COPIED_BYTES_MAX {
             let written = held.poll_write_along(context, slices);
             held.is_blocked = written.is_pending();
+            if let Poll::Ready(Ok(mut left)) = written {
+                for slice in slices {
+                    let accepted = left.min(slice.len());
+                    held.ends.read(&slice[..accepted]);
+                    left -= accepted;
+                }
+            }
             return written;
         }
         held.is_blocked = held.bytes.len() + length > GATHERED_BYTES_MAX && held.poll_send(context)?.is_pending();
@@ -158,7 +181,10 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Gathered<S> {
             let capacity = held.last_length.max(length);
             held.bytes.reserve(capacity);
         }
-        slices.iter().for_each(|slice| held.bytes.extend_from_slice(slice));
+        for slice in slices {
+            held.bytes.extend_from_slice(slice);
+            held.ends.read(slice);
+        }
         Poll::Ready(Ok(length))
     }
 

@@ -98,8 +98,8 @@ async fn drive(opened: &mut Opened, port: &Port, arrival: &Arrival) {
     let mut calls = port.service.calls(arrival);
     let mut others = service::calls(|request, respond| Box::pin(over_http2(&*port.service, arrival, request, respond)));
     let mut open = 0;
-    // Calls that have ended since the socket last accepted everything. Their responses may still wait in the library.
-    let mut unflushed = 0;
+    // Calls that have ended, and whose responses still wait in the library. Negative while a call outlasts its response.
+    let mut unflushed: isize = 0;
     let calls_max = settings.streams_max as usize + LEFT_CALLS_MAX;
     poll_fn(|context| {
         loop {
@@ -135,19 +135,20 @@ async fn drive(opened: &mut Opened, port: &Port, arrival: &Arrival) {
                 return Poll::Ready(());
             }
             let answered = calls.advance(context) + others.advance(context);
-            let streams = open + unflushed;
+            unflushed -= io.take_ended();
+            let streams = open.saturating_add_signed(unflushed);
             if streams > UNPAID_STREAMS_MAX && arrival.streams.grow(streams - UNPAID_STREAMS_MAX).is_err() {
                 // Refusing more requests would take more memory. Only closing the connection frees any.
                 tracing::info!(streams, "closed a connection whose streams exceed its tenant's memory budget");
                 return Poll::Ready(());
             }
             open -= answered;
-            unflushed += answered;
+            unflushed += answered as isize;
             shared.calls.store(open, Relaxed);
             if answered == 0 {
                 let left = io.poll_send(context);
                 if left.is_ready() && !io.is_blocked() {
-                    unflushed = 0;
+                    unflushed = 0; // also forgets the calls that were reset, which have no response
                 }
                 return if matches!(left, Poll::Ready(Err(_))) { Poll::Ready(()) } else { Poll::Pending };
             }

@@ -16,3 +16,4 @@ mod over_http2;
 mod pings;
 pub(crate) mod port;
 mod socket;
+mod stream_ends;

@@ -119,7 +119,8 @@ impl MessageReader {
             if let Some(assembling) = &mut self.assembling {
                 assembling.try_resize(self.cutter.begun.capacity())?;
                 if let Some(message) = &mut message {
-                    let charge = assembling.pool().try_charge(COPIES * message.bytes.len())?;
+                    let mut charge = assembling.sibling();
+                    charge.try_resize(COPIES * message.bytes.len())?;
                     message.bytes = charge.hold(std::mem::take(&mut message.bytes));
                 }
             }

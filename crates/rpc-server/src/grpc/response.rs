@@ -11,7 +11,7 @@ use http::{HeaderMap, HeaderValue, Response, header};
 use tonic::{Code, Status};
 
 use super::frame::too_long;
-use crate::memory::Pool;
+use crate::memory::{Eviction, Pool};
 
 /// The content type of requests and responses.
 pub const CONTENT_TYPE: HeaderValue = HeaderValue::from_static("application/grpc");
@@ -67,7 +67,7 @@ pub struct ResponseStream {
     /// Bytes of that message that were not sent yet.
     missing: usize,
     /// Pays for the pieces until the connection has written them.
-    pool: Option<Arc<Pool>>,
+    pool: Option<(Arc<Pool>, Eviction)>,
 }
 
 /// The client has reset the stream, or its connection has ended.
@@ -95,8 +95,8 @@ impl ResponseStream {
     }
 
     /// From now on, charges each piece to a pool, and is not [ready](ResponseStream::ready) while that is overdrawn.
-    pub fn charge_to(&mut self, pool: &Arc<Pool>) {
-        self.pool = Some(Arc::clone(pool));
+    pub fn charge_to(&mut self, pool: &Arc<Pool>, connection: &Eviction) {
+        self.pool = Some((Arc::clone(pool), connection.clone()));
     }
 
     /// Announces a message of `bytes` bytes, including its prefix, that is sent in pieces.
@@ -110,7 +110,7 @@ impl ResponseStream {
     pub async fn ready(&mut self) -> Result<(), Gone> {
         self.forget_waker();
         poll_fn(|context| self.poll_ready(context)).await?;
-        if let Some(pool) = &self.pool {
+        if let Some((pool, _)) = &self.pool {
             pool.until_open().await;
         }
         Ok(())
@@ -132,7 +132,7 @@ impl ResponseStream {
         self.forget_waker();
         self.missing = self.missing.saturating_sub(messages.len());
         let messages = match &self.pool {
-            Some(pool) => pool.overdraw(messages.len() + PIECE_BYTES).hold(messages),
+            Some((pool, connection)) => pool.overdraw(messages.len() + PIECE_BYTES).hold_unread(messages, connection),
             None => messages,
         };
         self.stream.send_data(messages, false).map_err(|_| Gone)

@@ -1,9 +1,9 @@
 //! A number of bytes that can be charged in three ways: fail at once, wait for room, or overdraw.
 
 use std::future::poll_fn;
-use std::pin::Pin;
-use std::sync::Arc;
+use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+use std::sync::{Arc, MutexGuard, PoisonError};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -12,35 +12,58 @@ use tokio::sync::{Mutex, Notify};
 use tokio::time::{Instant, timeout, timeout_at};
 use tonic::Status;
 
+use super::backlog::{Backlog, Eviction};
+
 /// A reservation fails if its queue has not moved for this long.
 const STALL: Duration = Duration::from_millis(if cfg!(test) { 200 } else { 30_000 });
-/// How often a waiter at the gate looks for itself. The head of the queue may be throttled, and not run for a long time.
-const GATE_RECHECK: Duration = Duration::from_secs(1);
+/// How often a waiter looks for itself. The head of its queue may be throttled, and not run for a long time.
+const RECHECK: Duration = Duration::from_millis(if cfg!(test) { 16 } else { 1000 });
+/// A reservation first tries to pass the head of its queue after this time.
+const FIRST_RECHECK: Duration = Duration::from_millis(1);
+/// An ordinary charge that grows beyond this size counts as bulk work.
+const SMALL_BYTES_MAX: usize = 64 << 10;
+
+/// The sizes of a pool's parts. The pool holds `shared + reserve` bytes.
+#[derive(Clone, Copy, Debug)]
+pub struct PoolSizes {
+    /// The part that everyone may use.
+    pub shared: usize,
+    /// Bulk work stops when this much of the shared part is in use.
+    pub bulk: usize,
+    /// Reservations that have passed others may hold this much. If the largest reservation and this together are within
+    /// `bulk`, no reservation starves.
+    pub passing: usize,
+    /// The part for [`Priority::Small`]. It is counted separately, so that no overdraft can use it up.
+    pub reserve: usize,
+}
 
 /// A limit for memory.
 #[derive(Debug)]
 pub struct Pool {
-    limit: usize,
-    /// Bulk work stops here, so that the rest stays free for small requests.
-    bulk_limit: usize,
+    sizes: PoolSizes,
     /// The message of the error when there is no room.
     refusal: &'static str,
-    used: AtomicUsize,
-    /// Only the head of each queue waits for this, so a release wakes at most three tasks.
+    /// The bytes in use of each part. Those that have `passed` are also in `shared`.
+    shared: AtomicUsize,
+    passed: AtomicUsize,
+    reserve: AtomicUsize,
+    /// Only the head of each queue waits for this, so a release wakes at most four tasks.
     released: Notify,
-    /// The queues of reservations. Each holds the time at which it last moved.
-    small: Mutex<Instant>,
-    bulk: Mutex<Instant>,
+    /// The reservations of each priority. Each queue holds the time at which it last moved.
+    queues: [Mutex<Instant>; 3],
     /// The queue of [`Pool::until_open`].
     gate: Mutex<()>,
+    backlog: std::sync::Mutex<Backlog>,
 }
 
-/// The queue in which a reservation waits.
+/// How much of a pool a charge may use. A reservation never waits behind one of another priority.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Priority {
-    /// May use the whole pool, and never waits behind bulk work.
+    /// May use the shared part, and then the reserve.
     Small,
-    /// May use the pool up to its bulk limit.
+    /// May use all of the shared part.
+    Narrow,
+    /// May use the shared part up to the bulk limit.
     Bulk,
 }
 
@@ -48,84 +71,116 @@ pub enum Priority {
 #[derive(Debug)]
 pub struct Charge {
     pool: Arc<Pool>,
-    bytes: usize,
+    /// None if the priority follows from the size.
+    priority: Option<Priority>,
+    shared: usize,
+    passed: usize,
+    reserve: usize,
 }
 
 impl Pool {
     /// An empty pool. `refusal` is the message of its error.
-    pub fn new(limit: usize, bulk_limit: usize, refusal: &'static str) -> Arc<Pool> {
+    pub fn new(sizes: PoolSizes, refusal: &'static str) -> Arc<Pool> {
         let now = Instant::now();
         Arc::new(Pool {
-            limit,
-            bulk_limit,
+            sizes,
             refusal,
-            used: AtomicUsize::new(0),
+            shared: AtomicUsize::new(0),
+            passed: AtomicUsize::new(0),
+            reserve: AtomicUsize::new(0),
             released: Notify::new(),
-            small: Mutex::new(now),
-            bulk: Mutex::new(now),
+            queues: [now; 3].map(Mutex::new),
             gate: Mutex::new(()),
+            backlog: Default::default(),
         })
     }
 
     /// The bytes that are charged.
     pub fn used(&self) -> usize {
-        self.used.load(SeqCst)
+        self.shared.load(SeqCst) + self.reserve.load(SeqCst)
     }
 
-    /// Charges bytes without waiting.
-    ///
-    /// # Errors
-    /// If they do not fit.
-    pub fn try_charge(self: &Arc<Pool>, bytes: usize) -> Result<Charge, Status> {
+    /// An empty charge that grows with this priority, whatever its size.
+    pub fn charge_with(self: &Arc<Pool>, priority: Priority) -> Charge {
         let mut charge = self.overdraw(0);
-        charge.try_resize(bytes)?;
-        Ok(charge)
+        charge.priority = Some(priority);
+        charge
     }
 
     /// Charges bytes that exist already, even beyond the limit. Their release must not depend on room in this pool, or
     /// the pool could stay closed forever.
     pub fn overdraw(self: &Arc<Pool>, bytes: usize) -> Charge {
-        self.used.fetch_add(bytes, SeqCst);
-        Charge { pool: Arc::clone(self), bytes }
+        self.shared.fetch_add(bytes, SeqCst);
+        Charge { pool: Arc::clone(self), priority: None, shared: bytes, passed: 0, reserve: 0 }
     }
 
-    /// Waits until the bytes fit, and charges them. Reservations of one priority are served in order.
+    /// Waits until the bytes fit, and charges them. Reservations of one priority are served in order, except that a
+    /// limited number of bytes may pass a reservation that does not fit.
     ///
     /// # Errors
     /// If no reservation of this priority has found room for a long time.
     pub async fn reserve(self: &Arc<Pool>, bytes: usize, priority: Priority) -> Result<Charge, Status> {
-        let (queue, limit) = match priority {
-            Priority::Small => (&self.small, self.limit),
-            Priority::Bulk => (&self.bulk, self.bulk_limit),
-        };
-        let bytes = bytes.min(limit);
+        let bytes = bytes.min(self.limit(priority));
+        let mut in_order = pin!(self.reserve_in_order(bytes, priority));
+        let mut pause = FIRST_RECHECK;
+        loop {
+            if let Ok(result) = timeout(pause, &mut in_order).await {
+                return result;
+            }
+            if let Some(charge) = self.try_pass(bytes, priority) {
+                return Ok(charge);
+            }
+            if pause == RECHECK {
+                self.backlog().evict_stalled();
+            }
+            pause = (pause * 2).min(RECHECK);
+        }
+    }
+
+    async fn reserve_in_order(self: &Arc<Pool>, bytes: usize, priority: Priority) -> Result<Charge, Status> {
         let arrived = Instant::now();
-        let mut moved = queue.lock().await;
+        let mut moved = self.queues[priority as usize].lock().await;
         let deadline = arrived.max(*moved) + STALL;
+        let mut charge = self.charge_with(priority);
         loop {
             // Created before the check, so that no release is missed.
             let released = self.released.notified();
-            if self.add_within(bytes, limit) {
+            if charge.try_add(bytes) {
                 *moved = Instant::now();
-                return Ok(Charge { pool: Arc::clone(self), bytes });
+                return Ok(charge);
             }
             timeout_at(deadline, released).await.map_err(|_| self.refuse())?;
         }
     }
 
-    /// Waits until the pool is within its bulk limit.
-    pub async fn until_open(&self) {
-        while self.used() > self.bulk_limit {
-            // Boxed, because idle streams would all have room for this future.
-            let _ = Box::pin(timeout(GATE_RECHECK, self.queue_at_gate())).await;
+    fn try_pass(self: &Arc<Pool>, bytes: usize, priority: Priority) -> Option<Charge> {
+        if !add_within(&self.passed, bytes, self.sizes.passing) {
+            return None;
         }
+        let mut charge = self.charge_with(priority);
+        charge.passed = bytes;
+        charge.try_add(bytes).then_some(charge)
+    }
+
+    /// Waits until the shared part is not overdrawn.
+    pub async fn until_open(&self) {
+        while !self.is_open() {
+            // Boxed, because idle streams would all have room for this future.
+            if Box::pin(timeout(RECHECK, self.queue_at_gate())).await.is_err() {
+                self.backlog().evict_stalled();
+            }
+        }
+    }
+
+    fn is_open(&self) -> bool {
+        self.shared.load(SeqCst) <= self.sizes.shared
     }
 
     async fn queue_at_gate(&self) {
         let _head = self.gate.lock().await;
         loop {
             let released = self.released.notified();
-            if self.used() <= self.bulk_limit {
+            if self.is_open() {
                 return;
             }
             released.await;
@@ -147,20 +202,21 @@ impl Pool {
         }
     }
 
-    fn add_within(&self, bytes: usize, limit: usize) -> bool {
-        self.used.fetch_update(SeqCst, SeqCst, |used| used.checked_add(bytes).filter(|sum| *sum <= limit)).is_ok()
+    fn limit(&self, priority: Priority) -> usize {
+        if priority == Priority::Bulk { self.sizes.bulk } else { self.sizes.shared }
     }
 
-    fn release(&self, bytes: usize) {
-        if bytes > 0 {
-            self.used.fetch_sub(bytes, SeqCst);
-            self.released.notify_waiters();
-        }
+    fn backlog(&self) -> MutexGuard<'_, Backlog> {
+        self.backlog.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn refuse(&self) -> Status {
         Status::resource_exhausted(self.refusal)
     }
+}
+
+fn add_within(used: &AtomicUsize, bytes: usize, limit: usize) -> bool {
+    used.fetch_update(SeqCst, SeqCst, |used| used.checked_add(bytes).filter(|sum| *sum <= limit)).is_ok()
 }
 
 impl Charge {
@@ -169,18 +225,77 @@ impl Charge {
         &self.pool
     }
 
+    /// An empty charge to the same pool, with the same priority.
+    #[must_use]
+    pub fn sibling(&self) -> Charge {
+        Charge { pool: Arc::clone(&self.pool), priority: self.priority, shared: 0, passed: 0, reserve: 0 }
+    }
+
+    fn bytes(&self) -> usize {
+        self.shared + self.reserve
+    }
+
+    fn try_add(&mut self, bytes: usize) -> bool {
+        let pool = &self.pool;
+        let by_size =
+            if self.bytes().saturating_add(bytes) > SMALL_BYTES_MAX { Priority::Bulk } else { Priority::Narrow };
+        let priority = self.priority.unwrap_or(by_size);
+        if add_within(&pool.shared, bytes, pool.limit(priority)) {
+            self.shared += bytes;
+        } else if priority == Priority::Small && add_within(&pool.reserve, bytes, pool.sizes.reserve) {
+            self.reserve += bytes;
+        } else {
+            return false;
+        }
+        true
+    }
+
+    fn shrink_to(&mut self, bytes: usize) {
+        let is_released = bytes < self.bytes();
+        let shared = self.shared.min(bytes);
+        let pool = &self.pool;
+        let parts = [
+            (&pool.shared, &mut self.shared, shared),
+            (&pool.reserve, &mut self.reserve, bytes - shared),
+            (&pool.passed, &mut self.passed, bytes),
+        ];
+        for (used, own, kept) in parts {
+            if *own > kept {
+                used.fetch_sub(*own - kept, SeqCst);
+                *own = kept;
+            }
+        }
+        if is_released {
+            pool.released.notify_waiters();
+        }
+    }
+
     /// Changes the number of bytes.
     ///
     /// # Errors
     /// If additional bytes do not fit. The charge is then unchanged.
     pub fn try_resize(&mut self, bytes: usize) -> Result<(), Status> {
-        if bytes <= self.bytes {
-            self.pool.release(self.bytes - bytes);
-        } else if !self.pool.add_within(bytes - self.bytes, self.pool.limit) {
+        if bytes <= self.bytes() {
+            self.shrink_to(bytes);
+        } else if !self.try_add(bytes - self.bytes()) {
             return Err(self.pool.refuse());
         }
-        self.bytes = bytes;
         Ok(())
+    }
+
+    /// As [`Charge::try_resize`], but overdraws the part of the pool that would have refused further charges like this.
+    pub fn force_resize(&mut self, bytes: usize) {
+        if self.try_resize(bytes).is_ok() {
+            return;
+        }
+        let missing = bytes - self.bytes();
+        if self.priority == Some(Priority::Small) {
+            self.pool.reserve.fetch_add(missing, SeqCst);
+            self.reserve += missing;
+        } else {
+            self.pool.shared.fetch_add(missing, SeqCst);
+            self.shared += missing;
+        }
     }
 
     /// As [`Charge::try_resize`], but never lowers the charge. This is for buffers that keep their capacity.
@@ -188,18 +303,36 @@ impl Charge {
     /// # Errors
     /// As [`Charge::try_resize`].
     pub fn try_raise(&mut self, bytes: usize) -> Result<(), Status> {
-        self.try_resize(bytes.max(self.bytes))
+        self.try_resize(bytes.max(self.bytes()))
     }
 
     /// The same bytes, which keep this charge until their last slice is dropped.
     pub fn hold(self, bytes: Bytes) -> Bytes {
         keep_with(bytes, self)
     }
+
+    /// The same for a response. If it stays unread for long while others wait for the pool, its connection is closed.
+    pub fn hold_unread(self, bytes: Bytes, connection: &Eviction) -> Bytes {
+        let number = self.pool.backlog().add(connection);
+        keep_with(bytes, Unread { charge: self, number })
+    }
+}
+
+/// An entry in the backlog.
+struct Unread {
+    charge: Charge,
+    number: u64,
+}
+
+impl Drop for Unread {
+    fn drop(&mut self) {
+        self.charge.pool.backlog().remove(self.number);
+    }
 }
 
 impl Drop for Charge {
     fn drop(&mut self) {
-        self.pool.release(self.bytes);
+        self.shrink_to(0);
     }
 }
 
@@ -220,17 +353,17 @@ pub fn keep_with<T: Send + 'static>(bytes: Bytes, companion: T) -> Bytes {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use std::pin::pin;
-
     use futures_util::FutureExt;
 
     use super::*;
 
+    const SIZES: PoolSizes = PoolSizes { shared: 100, bulk: 80, passing: 10, reserve: 20 };
+
     #[test]
     fn a_slice_keeps_the_charge_of_its_bytes() {
-        let pool = Pool::new(100, 80, "full");
-        let slice = pool.try_charge(60).unwrap().hold(Bytes::from(vec![0; 60])).slice(..1);
-        assert_eq!(pool.try_charge(41).unwrap_err().message(), "full");
+        let pool = Pool::new(SIZES, "full");
+        let slice = pool.overdraw(60).hold(Bytes::from(vec![0; 60])).slice(..1);
+        assert_eq!(pool.overdraw(0).try_resize(41).unwrap_err().message(), "full");
         assert_eq!(pool.used(), 60);
         drop(slice);
         assert_eq!(pool.used(), 0);
@@ -238,7 +371,7 @@ mod tests {
 
     #[tokio::test]
     async fn small_reservations_pass_bulk_ones_that_wait() {
-        let pool = Pool::new(100, 80, "full");
+        let pool = Pool::new(SIZES, "full");
         let first = pool.reserve(70, Priority::Bulk).await.unwrap();
         let mut second = pin!(pool.reserve(20, Priority::Bulk));
         assert!(second.as_mut().now_or_never().is_none());
@@ -250,22 +383,61 @@ mod tests {
 
     #[tokio::test]
     async fn a_queue_that_does_not_move_ends_in_an_error() {
-        let pool = Pool::new(100, 80, "full");
+        let pool = Pool::new(SIZES, "full");
         let _unread = pool.overdraw(100);
-        assert_eq!(pool.reserve(1, Priority::Small).await.unwrap_err().code(), tonic::Code::ResourceExhausted);
+        assert_eq!(pool.reserve(1, Priority::Narrow).await.unwrap_err().code(), tonic::Code::ResourceExhausted);
     }
 
     #[tokio::test]
     async fn a_future_that_becomes_ready_waits_while_the_pool_is_overdrawn() {
-        let pool = Pool::new(100, 80, "full");
+        let pool = Pool::new(SIZES, "full");
         let (sender, receiver) = tokio::sync::oneshot::channel();
         let receiver = pin!(receiver);
         let mut gated = pin!(pool.gated(receiver));
         assert!(gated.as_mut().now_or_never().is_none());
-        let unread = pool.overdraw(81);
+        let unread = pool.overdraw(101);
         sender.send(7).unwrap();
         assert!(gated.as_mut().now_or_never().is_none());
         drop(unread);
         assert_eq!(gated.await, Ok(7));
+    }
+
+    #[tokio::test]
+    async fn an_overdraft_leaves_the_reserve_and_the_reserve_has_a_limit() {
+        let pool = Pool::new(SIZES, "full");
+        let _unread = pool.overdraw(1_000);
+        let mut small = pool.reserve(20, Priority::Small).await.unwrap();
+        small.force_resize(15);
+        assert!(small.sibling().try_resize(6).is_err() && small.sibling().try_resize(5).is_ok());
+        drop(small);
+        assert_eq!(pool.used(), 1_000);
+    }
+
+    #[tokio::test]
+    async fn only_a_few_bytes_pass_a_blocked_reservation() {
+        let pool = Pool::new(SIZES, "full");
+        let unread = pool.overdraw(20);
+        let mut head = pin!(pool.reserve(70, Priority::Bulk));
+        assert!(head.as_mut().now_or_never().is_none());
+        let _passed = pool.reserve(10, Priority::Bulk).await.unwrap();
+        assert!(pool.try_pass(1, Priority::Bulk).is_none());
+        drop(unread);
+        head.await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_stalled_client_is_evicted_only_when_others_wait() {
+        let pool = Pool::new(SIZES, "full");
+        let stalled = Eviction::default();
+        let reading = Eviction::default();
+        drop(pool.overdraw(1).hold_unread(Bytes::new(), &reading));
+        let unread = pool.overdraw(101).hold_unread(Bytes::from_static(b"response"), &stalled);
+        assert!(timeout(STALL, stalled.requested()).await.is_err());
+        let connection = async {
+            stalled.requested().await;
+            drop(unread);
+        };
+        tokio::join!(connection, pool.until_open());
+        assert!(reading.requested().now_or_never().is_none());
     }
 }

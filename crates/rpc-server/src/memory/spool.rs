@@ -13,7 +13,7 @@ use h2::RecvStream;
 use tokio::task::AbortHandle;
 use tonic::Status;
 
-use super::pool::{Charge, Pool};
+use super::pool::Charge;
 
 /// The body of an HTTP/2 request.
 #[derive(Debug)]
@@ -53,16 +53,10 @@ struct State {
 }
 
 impl Spool {
-    /// Begins to receive. Must be called in a tokio runtime.
-    pub fn new(stream: RecvStream, pool: &Arc<Pool>) -> Spool {
-        let mut state = State {
-            stream: Some(stream),
-            unread: Vec::new(),
-            charge: pool.overdraw(0),
-            has_ended: false,
-            error: None,
-            reader: None,
-        };
+    /// Begins to receive, with an empty charge. Must be called in a tokio runtime.
+    pub fn new(stream: RecvStream, charge: Charge) -> Spool {
+        let mut state =
+            State { stream: Some(stream), unread: Vec::new(), charge, has_ended: false, error: None, reader: None };
         // Most requests arrive together with their headers, and need no task.
         let is_complete = state.poll_receive(&mut Context::from_waker(Waker::noop())).is_ready();
         let state = Arc::new(Mutex::new(state));
@@ -75,7 +69,7 @@ impl Spool {
 
     /// An empty charge to the same pool.
     pub(crate) fn new_charge(&self) -> Charge {
-        lock(&self.state).charge.pool().overdraw(0)
+        lock(&self.state).charge.sibling()
     }
 
     /// True if the body is complete and has been read.
@@ -143,7 +137,7 @@ impl State {
         if let Some(stream) = &mut self.stream {
             drop(stream.flow_control().release_capacity(unread.len())); // fails only if the stream is gone
         }
-        let empty = self.charge.pool().overdraw(0);
+        let empty = self.charge.sibling();
         std::mem::replace(&mut self.charge, empty).hold(unread.into())
     }
 }

@@ -5,14 +5,19 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use tonic::Status;
 
-use super::pool::{Charge, Pool};
+use super::backlog::Eviction;
+use super::pool::{Charge, Pool, Priority};
 
 /// The records of a stream, of its request and of its response, with their headers.
 const STREAM_BYTES: usize = 2 << 10;
 
 /// The charge of one connection. It lasts until the connection ends.
 #[derive(Debug, Default)]
-pub struct StreamTable(Mutex<Option<Charge>>);
+pub struct StreamTable {
+    charge: Mutex<Option<Charge>>,
+    /// Closes the connection.
+    pub eviction: Eviction,
+}
 
 impl StreamTable {
     /// This many streams count as part of the connection itself.
@@ -23,14 +28,17 @@ impl StreamTable {
     /// # Errors
     /// If that pool has no room.
     pub fn enter(self: &Arc<StreamTable>, pool: &Arc<Pool>) -> Result<Arc<StreamTable>, Status> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert_with(|| pool.overdraw(0));
+        self.charge
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .get_or_insert_with(|| pool.charge_with(Priority::Narrow));
         self.grow(Arc::strong_count(self))?;
         Ok(Arc::clone(self))
     }
 
     /// Notes that the connection has this many streams.
     pub(crate) fn grow(&self, streams: usize) -> Result<(), Status> {
-        match &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner) {
+        match &mut *self.charge.lock().unwrap_or_else(PoisonError::into_inner) {
             Some(charge) => charge.try_raise(streams.saturating_sub(StreamTable::FREE_STREAMS) * STREAM_BYTES),
             None => Ok(()),
         }

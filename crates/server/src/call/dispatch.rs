@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kontiki_api::rpc::{RangeRequest, RangeResponse};
 use kontiki_store::StoreError;
+use kontiki_store::tenants::Breadth;
 use prost::Message;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -22,6 +23,7 @@ use crate::services::{
     auth, cluster, compact, delete_range, election, health, lease, lock, maintenance, pair_wire, put, range, txn,
 };
 use crate::shared::Server;
+use crate::shared::memory::Reservation;
 
 /// A larger request can have tens of thousands of operations to decode and check.
 const DECODED_AT_ONCE_MAX: usize = 64 * 1024;
@@ -74,8 +76,26 @@ pub(crate) enum UnaryResponse {
     Long(Box<LongRange>),
 }
 
-/// Decodes a request, checks the permissions, reserves memory, calls the service and encodes its response. The optional
-/// last argument finds the extent of the response in the request.
+/// Decodes a request, checks the permissions, calls the service and encodes its response. The last argument finds the
+/// extent of the response in the request. The service takes the reservation itself, after it has been throttled.
+macro_rules! respond_in_turn {
+    ($codec:ty, $server:expr, $method:expr, $body:expr, $service:path, $extent:expr) => {{
+        let request = <$codec>::decode($body)?;
+        let pass = access::admit($server, $method, &request).await?;
+        let reads = NeedsPermission::only_reads(&request);
+        let mut reservation = Reservation::new(extent_for($server, &request, $extent), <$codec>::COPIES);
+        let response = $service(pass.server($server), request, &mut reservation).await;
+        let response = response.map_err(|status| pass.refusal($server, status))?;
+        if reads {
+            pass.confirm($server)?;
+            $server.settle_read(reservation, <$codec>::encode(&response)?)
+        } else {
+            Ok($server.settle(reservation, <$codec>::encode(&response)?))
+        }
+    }};
+}
+
+/// The same for a service that runs at once, so that memory is reserved before it is called. The extent is optional.
 macro_rules! respond {
     ($codec:ty, $server:expr, $method:expr, $body:expr, $service:path) => {
         respond!($codec, $server, $method, $body, $service, |_| footprint::of_method($method))
@@ -89,8 +109,10 @@ macro_rules! respond {
         let response = $service(pass.server($server), request).await.map_err(|status| pass.refusal($server, status))?;
         if reads {
             pass.confirm($server)?;
+            $server.settle_read(reservation, <$codec>::encode(&response)?)
+        } else {
+            Ok($server.settle(reservation, <$codec>::encode(&response)?))
         }
-        $server.settle(reservation, <$codec>::encode(&response)?)
     }};
 }
 
@@ -100,7 +122,7 @@ macro_rules! respond_plain {
         let pass = access::admit($server, $method, &NoRequest).await?;
         let reservation = $server.reserve(footprint::of_method($method), <$codec>::COPIES).await?;
         let response = $service(pass.server($server)).await?;
-        $server.settle(reservation, <$codec>::encode(&response)?)
+        Ok($server.settle(reservation, <$codec>::encode(&response)?))
     }};
 }
 
@@ -132,9 +154,11 @@ async fn short<C: Codec>(server: &Arc<Server>, method: Method, body: Bytes) -> R
             if server.tenant.is_some() {
                 decoded.resize(C::txn_parts(&body) * footprint::TXN_PART_BYTES)?;
             }
-            respond!(C, server, method, body, txn::txn, footprint::of_txn)
+            respond_in_turn!(C, server, method, body, txn::txn, footprint::of_txn)
         }
-        Method::DeleteRange => respond!(C, server, method, body, delete_range::delete_range, footprint::of_delete),
+        Method::DeleteRange => {
+            respond_in_turn!(C, server, method, body, delete_range::delete_range, footprint::of_delete)
+        }
         Method::LeaseGrant => respond!(C, server, method, body, lease::grant),
         Method::LeaseRevoke => respond!(C, server, method, body, lease::revoke),
         _ => Box::pin(rare::<C>(server, method, body)).await,
@@ -152,17 +176,19 @@ async fn ranged<C: Codec>(server: &Arc<Server>, body: Bytes) -> Result<UnaryResp
         let reservation = server.reserve(Extent::VALUE, C::COPIES).await?;
         let response = range::range(pass.server(server), request).await?;
         pass.confirm(server)?;
-        return server.settle(reservation, C::encode_range(response)?).map(UnaryResponse::Whole);
+        return server.settle_read(reservation, C::encode_range(response)?).map(UnaryResponse::Whole);
     }
-    server.begin_bulk().await?;
-    let extent = if range::is_in_key_order(&request) { Extent::LIST } else { Extent::RANGE };
-    let reservation = server.reserve(extent, C::COPIES).await?;
+    server.begin_ranges(Breadth::of_limit(request.limit)).await?;
+    let extent = if range::is_in_key_order(&request) { Extent::LIST } else { footprint::of_whole_range(&request) };
+    let mut reservation = Reservation::new(extent, C::COPIES);
     let asked = Arc::clone(server);
     let task = server.spawn(async move {
-        let ranged = range::long(pass.server(&asked), request).await?;
+        let ranged = range::long(pass.server(&asked), request, &mut reservation).await?;
         pass.confirm(&asked)?;
         match ranged {
-            Ranged::Whole(response) => asked.settle(reservation, C::encode_range(response)?).map(UnaryResponse::Whole),
+            Ranged::Whole(response) => {
+                asked.settle_read(reservation, C::encode_range(response)?).map(UnaryResponse::Whole)
+            }
             Ranged::Long(mut response) => {
                 response.reservation = reservation;
                 Ok(UnaryResponse::Long(response))
@@ -190,7 +216,9 @@ async fn rare<C: Codec>(server: &Arc<Server>, method: Method, body: Bytes) -> Re
     match method {
         Method::Compact => respond!(C, server, method, body, compact::compact),
         Method::LeaseTimeToLive => respond!(C, server, method, body, lease::time_to_live, footprint::of_time_to_live),
-        Method::LeaseLeases => respond!(C, server, method, body, lease::leases),
+        Method::LeaseLeases => {
+            respond_in_turn!(C, server, method, body, lease::leases, |_| footprint::of_method(method))
+        }
         Method::MemberList => respond!(C, server, method, body, cluster::member_list),
         Method::MemberAdd => respond!(C, server, method, body, cluster::member_add),
         Method::MemberRemove => respond!(C, server, method, body, cluster::member_remove),

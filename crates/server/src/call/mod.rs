@@ -207,7 +207,7 @@ async fn send_long(
     let counters = server.metrics.call(method);
     let Ok(mut responses) = ResponseStream::open(respond) else { return Code::Cancelled };
     if let Some(memory) = server.memory() {
-        responses.charge_to(&memory.responses);
+        responses.charge_to(&memory.responses, memory.eviction());
     }
     let (asked, timeout) = (Arc::clone(server), terms.timeout.map(|timeout| timeout.saturating_sub(began.elapsed())));
     let sending = server.spawn(async move {

@@ -84,8 +84,12 @@ fn admit(
     let headers = if method == Method::Snapshot { snapshot::headers(&server) } else { Default::default() };
     let mut responses = ResponseStream::open_with(respond, headers).map_err(|_| Code::Cancelled)?;
     if let Some(memory) = server.memory() {
-        // Leases must not expire because another client of the tenant does not read its lists.
-        responses.charge_to(if method == Method::LeaseKeepAlive { memory.requests() } else { &memory.responses });
+        match method {
+            // Leases must not expire because another client of the tenant does not read its lists.
+            Method::LeaseKeepAlive => responses.charge_to(memory.requests(), memory.eviction()),
+            Method::RangeStream => {} // its chunks are charged as soon as they have been read
+            _ => responses.charge_to(&memory.responses, memory.eviction()),
+        }
     }
     Ok(Stream { server, method, terms, requests, responses })
 }

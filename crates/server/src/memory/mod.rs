@@ -7,7 +7,9 @@
 //!   already, so if they do not fit, the call fails.
 //! - **Responses.** A call reserves the most that its response can take ([`footprint`]) before it runs, and waits if
 //!   that does not fit. The reservation then shrinks to the response, which keeps it until the connection has written
-//!   the last byte. Watches cannot know their next response. They pause while the pool is nearly full.
+//!   the last byte. Watches cannot know their next response. They pause while the pool is overdrawn.
+//!
+//! Each pool has a reserve, for the calls of the vital lane and for single keys respectively.
 
 pub(crate) mod footprint;
 
@@ -16,8 +18,10 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use bytes::Bytes;
 use http::request::Parts;
-use kontiki_rpc_server::memory::{Charge, Pool, StreamTable, keep_with};
+use kontiki_rpc_server::memory::{Charge, Eviction, Pool, PoolSizes, Priority, StreamTable, keep_with};
 use tonic::Status;
+
+use crate::share::Lane;
 
 /// The default of `--tenant-request-memory`.
 #[doc(hidden)]
@@ -77,10 +81,22 @@ impl Budgets {
     }
 
     /// Charges a new call to a tenant.
-    pub fn enter(&self, tenant: u64, connection: &Arc<StreamTable>, head: &Parts) -> Result<CallMemory, Status> {
+    pub fn enter(
+        &self,
+        tenant: u64,
+        lane: Lane,
+        connection: &Arc<StreamTable>,
+        head: &Parts,
+    ) -> Result<CallMemory, Status> {
         let (requests, responses) = self.pools(tenant);
-        let connection = connection.enter(&requests)?;
-        let call = requests.try_charge(CALL_BYTES + head_bytes(head))?;
+        let entered = connection.enter(&requests);
+        let (connection, mut call) = if lane == Lane::Vital {
+            // A connection survives some streams that it cannot pay for, and closes if there are more.
+            (entered.unwrap_or_else(|_| Arc::clone(connection)), requests.charge_with(Priority::Small))
+        } else {
+            (entered?, requests.overdraw(0))
+        };
+        call.try_resize(CALL_BYTES + head_bytes(head))?;
         Ok(CallMemory { call, responses, connection })
     }
 
@@ -92,13 +108,22 @@ impl Budgets {
             entries.sweep_at = (2 * entries.by_tenant.len()).max(SWEEP_MIN);
         }
         let entry = entries.by_tenant.entry(tenant).or_default();
-        let for_requests = self.bytes / 8 * 3;
-        let for_responses = self.bytes - for_requests;
-        let requests = revive(&mut entry.requests, || Pool::new(for_requests, for_requests, REQUESTS_REFUSAL));
-        // Lists and watches leave an eighth to gets and writes, which include the health checks of most clients.
-        let responses =
-            revive(&mut entry.responses, || Pool::new(for_responses, for_responses / 8 * 7, RESPONSES_REFUSAL));
+        let requests = revive(&mut entry.requests, || Pool::new(self.request_sizes(), REQUESTS_REFUSAL));
+        let responses = revive(&mut entry.responses, || Pool::new(self.response_sizes(), RESPONSES_REFUSAL));
         (requests, responses)
+    }
+
+    /// Large bodies leave a 32nd to small requests, and those leave another to lease renewals and health checks.
+    fn request_sizes(&self) -> PoolSizes {
+        let part = self.bytes / 8 * 3 / 32;
+        PoolSizes { shared: 31 * part, bulk: 30 * part, passing: 0, reserve: part }
+    }
+
+    /// Lists leave an eighth to watches and locks, and those leave another to single keys, which include the health
+    /// checks of most clients.
+    fn response_sizes(&self) -> PoolSizes {
+        let part = self.bytes / 8 * 5 / 8;
+        PoolSizes { shared: 7 * part, bulk: 6 * part, passing: 6 * part - self.reservation_max(), reserve: part }
     }
 }
 
@@ -122,9 +147,19 @@ impl CallMemory {
         self.call.pool()
     }
 
+    /// An empty charge to the pool for requests, with the priority of this call.
+    pub fn new_charge(&self) -> Charge {
+        self.call.sibling()
+    }
+
+    pub fn eviction(&self) -> &Eviction {
+        &self.connection.eviction
+    }
+
     /// Makes a response pay for its stream, which outlives the call if the client does not read.
     pub fn keep_stream(&self, response: Bytes) -> Bytes {
-        let charge = self.requests().overdraw(ENDED_CALL_BYTES); // replaces the larger charge of the call
+        let mut charge = self.new_charge();
+        charge.force_resize(ENDED_CALL_BYTES); // replaces the larger charge of the call
         keep_with(response, (charge, Arc::clone(&self.connection)))
     }
 }
@@ -142,5 +177,18 @@ mod tests {
         assert_eq!(budgets.pools(0).1.used(), 7);
         assert!(budgets.entries.lock().unwrap().by_tenant.len() <= SWEEP_MIN);
         drop(unread);
+    }
+
+    #[test]
+    fn large_bodies_leave_room_for_small_calls_and_those_for_vital_ones() {
+        let budgets = Budgets::new(16 << 20, 0);
+        let (head, ()) = http::Request::new(()).into_parts();
+        let enter = |lane| budgets.enter(1, lane, &Arc::default(), &head);
+        let first = enter(Lane::Ordinary).unwrap();
+        let mut body = first.new_charge();
+        assert!((128..).any(|kib: usize| body.try_resize(kib << 10).is_err()));
+        let calls: Vec<_> = std::iter::from_fn(|| enter(Lane::Ordinary).ok()).collect();
+        assert!(calls.len() > 10);
+        enter(Lane::Vital).unwrap().new_charge().try_resize(8 << 10).unwrap();
     }
 }

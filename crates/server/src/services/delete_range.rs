@@ -2,10 +2,12 @@
 
 use kontiki_api::rpc;
 use kontiki_kv::{Command, Reply, check_delete_range};
+use kontiki_store::tenants::Breadth;
 use tonic::Status;
 
 use crate::services::propose::mismatch;
 use crate::shared::Server;
+use crate::shared::memory::Reservation;
 use crate::traffic::Usage;
 use crate::{convert, errors};
 
@@ -13,15 +15,18 @@ use crate::{convert, errors};
 pub(crate) async fn delete_range(
     server: &Server,
     request: rpc::DeleteRangeRequest,
+    reservation: &mut Reservation,
 ) -> Result<rpc::DeleteRangeResponse, Status> {
     server.traffic.note(Usage::Write, &request.key, &request.range_end);
-    let is_long = !request.range_end.is_empty();
     let request = convert::delete_range_request(request);
     check_delete_range(&request).map_err(errors::operation)?;
-    if is_long {
-        server.begin_bulk().await?;
+    let breadth = Breadth::of_keys(&request.range);
+    if let Some(breadth) = breadth {
+        server.begin_ranges(breadth).await?;
     }
-    let applied = server.propose_in_turn(Command::DeleteRange(request), is_long).await.map_err(errors::store)?;
+    let turn = server.range_write_turn(breadth).await;
+    reservation.take(server).await?;
+    let applied = server.propose_in_turn(Command::DeleteRange(request), turn).await.map_err(errors::store)?;
     let header = server.header_at(applied.revision, applied.term);
     match applied.reply {
         Reply::DeleteRange(reply) => Ok(convert::delete_range_response(header, reply)),

@@ -7,6 +7,7 @@ use tonic::Status;
 use crate::errors;
 use crate::services::propose::{mismatch, propose};
 use crate::shared::Server;
+use crate::shared::memory::Reservation;
 
 /// Creates a lease. The response shows its actual ID and time to live.
 pub(crate) async fn grant(server: &Server, request: rpc::LeaseGrantRequest) -> Result<rpc::LeaseGrantResponse, Status> {
@@ -47,8 +48,10 @@ pub(crate) async fn time_to_live(
 pub(crate) async fn leases(
     server: &Server,
     _request: rpc::LeaseLeasesRequest,
+    reservation: &mut Reservation,
 ) -> Result<rpc::LeaseLeasesResponse, Status> {
     server.begin_bulk().await?;
+    reservation.take(server).await?;
     server.store.read_barrier().await.map_err(errors::store)?;
     let reader = server.store.reader();
     let leases = reader.leases().map_err(|error| server.read_failed(error.into()))?;

@@ -18,7 +18,7 @@ use tonic::Status;
 use crate::grpc::{self, ResponseStream};
 use crate::services::pair_wire::{HEADER, KVS, Pair, field_len, open};
 use crate::shared::Server;
-use crate::shared::memory::Held;
+use crate::shared::memory::Reservation;
 use crate::shared::turns::Turn;
 
 /// Memory that a response needs at most, in MiB.
@@ -53,7 +53,7 @@ pub(crate) struct LongRange {
     /// Pairs that were read but not sent yet.
     begun: Vec<KeyValue>,
     /// A tenant's memory for the pieces that are being read.
-    pub reservation: Held,
+    pub reservation: Reservation,
 }
 
 /// Reads a range in the order of its keys: all of it, or only the beginning if it is long.
@@ -71,7 +71,13 @@ pub(crate) async fn begin(server: &Server, request: RangeRequest) -> Result<Rang
         }
         let mut turn = waited.take().unwrap_or_else(|| server.turns.try_begin(WEIGHT));
         if turn.has_come() {
-            return Ok(Ranged::Long(Box::new(LongRange { pages, turn, header, begun, reservation: Held::default() })));
+            return Ok(Ranged::Long(Box::new(LongRange {
+                pages,
+                turn,
+                header,
+                begun,
+                reservation: Reservation::default(),
+            })));
         }
         // Release everything while waiting. What is read afterwards is at least as new.
         drop((pages, begun));
@@ -104,6 +110,8 @@ impl LongRange {
         for kv in std::mem::take(&mut self.begun) {
             Pair::from(&kv).write(KVS, &mut buffer);
         }
+        // A tenant's piece is read only when it can be sent, so that a stalled list needs no reservation.
+        let waits_first = server.memory().is_some();
         responses.announce(grpc::PREFIX + total as usize);
         let (mut sent, mut ends) = (0, !tail.goes_on);
         loop {
@@ -112,12 +120,16 @@ impl LongRange {
             }
             let piece = std::mem::take(&mut buffer);
             sent += piece.len();
-            let (turn, pages) = (&mut self.turn, &mut self.pages);
-            turn.room(responses.ready(), || pages.release()).await?;
+            if !waits_first {
+                self.turn.room(responses.ready(), || self.pages.release()).await?;
+            }
             responses.send(piece.freeze())?;
             if ends {
                 assert_eq!(sent as u64, grpc::PREFIX as u64 + total, "both passes read the same revision");
                 return Ok(sent);
+            }
+            if waits_first {
+                self.reservation.room(server, &mut self.turn, responses.ready(), || self.pages.release()).await??;
             }
             tokio::task::yield_now().await;
             buffer.reserve(PIECE_BYTES + ROOM_BYTES);
@@ -171,6 +183,10 @@ impl LongRange {
                 return Ok(sent);
             }
             begun.clear();
+            if server.memory().is_some() {
+                // As for gRPC. If the client is gone, the next round notices it.
+                drop(self.reservation.room(server, &mut self.turn, pieces.reserve(), || self.pages.release()).await?);
+            }
             ends =
                 !self.pages.page(usize::MAX, JSON_PIECE_BYTES, |found| begun.push(key_value(found))).map_err(failed)?;
             tokio::task::yield_now().await;
@@ -242,8 +258,13 @@ mod tests {
             let (mut pages, mut begun) = (kv.reader().pages(request).unwrap(), Vec::new());
             assert!(pages.page(usize::MAX, WHOLE_BYTES, |found| begun.push(key_value(found))).unwrap());
             let turn = Turns::default().try_begin(WEIGHT);
-            let mut long =
-                LongRange { pages, turn, header: ResponseHeader::default(), begun, reservation: Held::default() };
+            let mut long = LongRange {
+                pages,
+                turn,
+                header: ResponseHeader::default(),
+                begun,
+                reservation: Reservation::default(),
+            };
             let tail = long.measure().await.unwrap();
             assert_eq!(tail.goes_on, goes_on, "{limit}");
             assert_eq!((tail.rest.more, tail.rest.count), (whole.more, 200));

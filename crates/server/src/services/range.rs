@@ -4,11 +4,12 @@ use std::time::Instant;
 
 use kontiki_api::rpc;
 use kontiki_kv::{KeyRange, SortOrder, SortTarget};
+use kontiki_store::tenants::Breadth;
 use tonic::Status;
 
 use crate::services::long_range::{self, Ranged};
 use crate::shared::Server;
-use crate::shared::memory::too_large;
+use crate::shared::memory::{Reservation, too_large};
 use crate::traffic::Usage;
 use crate::{convert, errors};
 
@@ -37,29 +38,42 @@ fn note(server: &Server, began: Instant, range: &KeyRange) {
 
 /// Reads a range that may be long. In the order of the keys it is read in pieces; to sort it differently, all of it
 /// must be in memory.
-pub(crate) async fn long(server: &Server, request: rpc::RangeRequest) -> Result<Ranged, Status> {
+pub(crate) async fn long(
+    server: &Server,
+    request: rpc::RangeRequest,
+    reservation: &mut Reservation,
+) -> Result<Ranged, Status> {
     let began = Instant::now();
     let request = readable(server, request).await?;
     let range = request.range.clone();
-    let ranged = read(server, request).await?;
+    let ranged = read(server, request, reservation).await?;
     note(server, began, &range);
     Ok(ranged)
 }
 
-async fn read(server: &Server, request: kontiki_kv::RangeRequest) -> Result<Ranged, Status> {
+async fn read(
+    server: &Server,
+    request: kontiki_kv::RangeRequest,
+    reservation: &mut Reservation,
+) -> Result<Ranged, Status> {
     if request.sort_target == SortTarget::Key && request.sort_order != SortOrder::Descend {
+        reservation.take(server).await?;
         return long_range::begin(server, request).await;
     }
-    sorted(server, request).await.map(Ranged::Whole)
+    sorted(server, request, reservation).await.map(Ranged::Whole)
 }
 
 /// Reads a range as a whole, and sorts it.
-pub(crate) async fn sorted(server: &Server, request: kontiki_kv::RangeRequest) -> Result<rpc::RangeResponse, Status> {
+pub(crate) async fn sorted(
+    server: &Server,
+    request: kontiki_kv::RangeRequest,
+    reservation: &mut Reservation,
+) -> Result<rpc::RangeResponse, Status> {
     let turn = if (1..=SORTED_MAX).contains(&request.limit) { None } else { server.turns.sort().await };
     let reader = server.store.reader();
     let bytes_max = server.result_bytes_max();
     let read = server
-        .apart(move || {
+        .apart_with(Breadth::of_limit(request.limit), reservation, move || {
             let _turn = turn; // lasts until the sort ends, even if the client does not wait for it
             match bytes_max {
                 None => reader.range(&request).map(Some),

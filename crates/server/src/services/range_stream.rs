@@ -16,12 +16,13 @@ use tonic::Status;
 
 use crate::access;
 use crate::grpc::{self, MessageReader, ResponseStream};
-use crate::memory::footprint::Extent;
+use crate::memory::footprint::{self, Extent};
 use crate::methods::Method;
 use crate::services::exchange::only_request;
 use crate::services::pair_wire::{Pair, open};
 use crate::services::range;
 use crate::shared::Server;
+use crate::shared::memory::Reservation;
 use crate::shared::turns::Turn;
 use crate::{convert, errors, metrics};
 
@@ -45,8 +46,6 @@ pub(crate) async fn serve(
     let request: rpc::RangeRequest = only_request(counters, requests).await?;
     refuse_unsupported(&request)?;
     let pass = access::admit(server, Method::RangeStream, &request).await?;
-    let extent = if range::is_in_key_order(&request) { Extent::CHUNKS } else { Extent::RANGE };
-    let _reservation = server.reserve(extent, 2).await?;
     let (sender, mut chunks) = mpsc::channel(1);
     server.spawn(pump(Arc::clone(pass.server(server)), request, sender)); // ends when the receiver is dropped
     while let Some(chunk) = chunks.recv().await {
@@ -62,9 +61,7 @@ pub(crate) async fn serve(
 
 /// Reads chunks as fast as they are accepted.
 async fn pump(server: Arc<Server>, request: rpc::RangeRequest, chunks: mpsc::Sender<Result<Bytes, Status>>) {
-    let mut turn = server.turns.try_begin(WEIGHT);
-    turn.come().await;
-    if let Err(status) = read(&server, request, &mut turn, &chunks).await {
+    if let Err(status) = read(&server, request, &chunks).await {
         drop(chunks.send(Err(status)).await); // if this fails, the client is gone
     }
 }
@@ -72,15 +69,24 @@ async fn pump(server: Arc<Server>, request: rpc::RangeRequest, chunks: mpsc::Sen
 async fn read(
     server: &Server,
     request: rpc::RangeRequest,
-    turn: &mut Turn,
     chunks: &mpsc::Sender<Result<Bytes, Status>>,
 ) -> Result<(), Status> {
     let failed = |failure: Failure| server.read_failed(failure);
+    let extent = if range::is_in_key_order(&request) { Extent::CHUNKS } else { footprint::of_whole_range(&request) };
+    let mut reservation = Reservation::new(extent, 2);
+    let mut turn = server.turns.later(WEIGHT);
+    // A tenant's turn follows its reservation, or two responses could wait for each other.
+    if server.memory().is_none() {
+        turn.come().await;
+    }
     let request = range::readable(server, request).await?;
     if request.sort_target != SortTarget::Key {
-        let whole = range::sorted(server, request).await?;
-        return send_whole(whole, server.settings.request_bytes_max, turn, chunks).await;
+        let whole = range::sorted(server, request, &mut reservation).await?;
+        turn.come().await;
+        return send_whole(server, whole, &mut turn, chunks).await;
     }
+    reservation.take(server).await?;
+    turn.come().await;
     let pages = server.store.reader().pages(request).map_err(failed)?;
     let mut source = Chunks::new(pages, server.settings.request_bytes_max);
     loop {
@@ -93,19 +99,23 @@ async fn read(
             rest.encode_raw(&mut chunk);
         }
         let Ok(room) = turn.room(chunks.reserve(), || source.pages.release()).await else { return Ok(()) };
-        room.send(framed(chunk));
+        room.send(framed(chunk).map(|chunk| server.charge_sent(chunk)));
         if !goes_on {
             return Ok(());
+        }
+        if server.memory().is_some() {
+            // A tenant's chunk is read only when it can be charged at once, so a stalled stream needs no reservation.
+            drop(reservation.room(server, &mut turn, chunks.reserve(), || source.pages.release()).await?);
         }
         tokio::task::yield_now().await;
     }
 }
 
-/// Sends a response in chunks of about `bytes_aim`. etcd sorts each chunk by itself, but clients expect the chunks
+/// Sends a response in chunks of about the largest request. etcd sorts each chunk by itself, but clients expect the chunks
 /// together to be the response of `KV.Range`.
 async fn send_whole(
+    server: &Server,
     mut whole: rpc::RangeResponse,
-    bytes_aim: usize,
     turn: &mut Turn,
     chunks: &mpsc::Sender<Result<Bytes, Status>>,
 ) -> Result<(), Status> {
@@ -115,7 +125,7 @@ async fn send_whole(
         for kv in kvs.by_ref() {
             open(KVS, kv.encoded_len(), &mut chunk);
             kv.encode_raw(&mut chunk);
-            if chunk.len() >= bytes_aim {
+            if chunk.len() >= server.settings.request_bytes_max {
                 break;
             }
         }
@@ -124,7 +134,7 @@ async fn send_whole(
             whole.encode_raw(&mut chunk);
         }
         let Ok(room) = turn.room(chunks.reserve(), || ()).await else { return Ok(()) };
-        room.send(framed(chunk));
+        room.send(framed(chunk).map(|chunk| server.charge_sent(chunk)));
         if is_last {
             return Ok(());
         }

@@ -16,7 +16,7 @@ use crate::grpc::{MessageReader, ResponseStream};
 use crate::memory::footprint::Extent;
 use crate::services::exchange::{only_request, send};
 use crate::shared::Server;
-use crate::shared::memory::Held;
+use crate::shared::memory::Reservation;
 use crate::{errors, metrics};
 
 /// Number of blobs that may wait for the client.
@@ -68,7 +68,7 @@ pub(crate) async fn serve(
 pub(crate) struct Blobs {
     blobs: mpsc::Receiver<Result<SnapshotBlob, StoreError>>,
     version: String,
-    _reservation: Held,
+    _reservation: Reservation,
 }
 
 impl Blobs {

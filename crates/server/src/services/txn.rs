@@ -5,12 +5,13 @@ use std::time::Instant;
 use kontiki_api::rpc;
 use kontiki_kv::{ANSWER_BYTES_MAX, Command, Failure, OperationError, Reply, RequestOp, TxnReply, TxnRequest, check};
 use kontiki_store::StoreError;
+use kontiki_store::tenants::Breadth;
 use tonic::Status;
 
 use crate::services::propose::mismatch;
 use crate::services::range;
 use crate::shared::Server;
-use crate::shared::memory::too_large;
+use crate::shared::memory::{Reservation, too_large};
 use crate::shared::refused_compaction::begins_compaction;
 use crate::{convert, errors};
 
@@ -20,26 +21,32 @@ const SHORT: i64 = 1_000;
 const READ_BYTES_MAX: u64 = i32::MAX as u64;
 
 /// Reads and writes atomically. A transaction that only reads needs no log entry.
-pub(crate) async fn txn(server: &Server, request: rpc::TxnRequest) -> Result<rpc::TxnResponse, Status> {
+pub(crate) async fn txn(
+    server: &Server,
+    request: rpc::TxnRequest,
+    reservation: &mut Reservation,
+) -> Result<rpc::TxnResponse, Status> {
     server.traffic.note_txn(&request);
     let (reads, short) = (Reads::of(&request), keys_max(&request) <= SHORT);
-    let is_long = server.tenant.is_some() && has_ranges(&request);
     let request = convert::txn_request(request, server.settings.txn_ops_max).map_err(errors::operation)?;
     check(&request, server.settings.txn_ops_max).map_err(errors::operation)?;
-    if is_long {
-        server.begin_bulk().await?;
+    let breadth = server.tenant.as_ref().and_then(|_| Breadth::of_txn(&request));
+    if let Some(breadth) = breadth {
+        server.begin_ranges(breadth).await?;
     }
     if reads != Reads::No {
         // Even a range with a small limit may count or skip any number of keys.
-        return read(server, request, reads, short && !is_long).await;
+        return read(server, request, reads, short && breadth.is_none(), reservation).await;
     }
     let nested_reads = (!writes(&request)).then(|| request.clone());
     // The default tenant stays full until an operator acts, as in etcd.
     let is_compaction = server.tenant.is_some() && begins_compaction(&request);
-    let applied = match (server.propose_in_turn(Command::Txn(request), is_long).await, nested_reads) {
+    let turn = server.range_write_turn(breadth).await;
+    reservation.take(server).await?;
+    let applied = match (server.propose_in_turn(Command::Txn(request), turn).await, nested_reads) {
         // Nothing was written, so the transaction can be carried out again, where there is more room.
         (Err(StoreError::Operation(OperationError::AnswerTooLarge)), Some(request)) => {
-            return read(server, request, Reads::Linearizable, false).await;
+            return read(server, request, Reads::Linearizable, false, reservation).await;
         }
         (Err(error @ StoreError::Operation(OperationError::NoSpace)), _) if is_compaction => {
             Box::pin(server.refused_compaction.make_up(&server.store)).await;
@@ -56,17 +63,26 @@ pub(crate) async fn txn(server: &Server, request: rpc::TxnRequest) -> Result<rpc
 
 /// Carries out a transaction that only reads. A `short` one is read at once, unless its values are very large.
 /// Others are read on a thread that serves no requests.
-async fn read(server: &Server, request: TxnRequest, reads: Reads, short: bool) -> Result<rpc::TxnResponse, Status> {
+async fn read(
+    server: &Server,
+    request: TxnRequest,
+    reads: Reads,
+    short: bool,
+    reservation: &mut Reservation,
+) -> Result<rpc::TxnResponse, Status> {
     let began = Instant::now();
     if reads == Reads::Linearizable {
         server.store.read_barrier().await.map_err(errors::store)?;
     } else {
         server.store.check_state().map_err(errors::store)?;
     }
+    if short {
+        reservation.take(server).await?;
+    }
     let at_once = short.then(|| within_limit(server.store.reader().txn_read(&request))).transpose();
     let (reply, request) = match at_once.map_err(|failure| server.read_failed(failure))?.flatten() {
         Some(reply) => (reply, request),
-        None => read_apart(server, request).await?,
+        None => read_apart(server, request, reservation).await?,
     };
     server.store.slow_applies().read_only_txn(began.elapsed(), &request);
     Ok(response(server.header(reply.revision), reply))
@@ -74,8 +90,14 @@ async fn read(server: &Server, request: TxnRequest, reads: Reads, short: bool) -
 
 /// A transaction may read all that a range can. But a small request that repeats a range a hundred times must not take
 /// a hundred times the size of the store.
-async fn read_apart(server: &Server, request: TxnRequest) -> Result<(TxnReply, TxnRequest), Status> {
-    let turn = server.turns.sort().await;
+async fn read_apart(
+    server: &Server,
+    request: TxnRequest,
+    reservation: &mut Reservation,
+) -> Result<(TxnReply, TxnRequest), Status> {
+    reservation.release(); // the turns can take long
+    let breadth = server.tenant.as_ref().and_then(|_| Breadth::of_txn(&request)).unwrap_or(Breadth::Wide);
+    let turn = if breadth == Breadth::Wide { server.turns.sort().await } else { None };
     let reader = server.store.reader();
     let bytes_max = (ANSWER_BYTES_MAX as u64 + 2 * reader.size().0).min(READ_BYTES_MAX);
     let budgeted = server.result_bytes_max();
@@ -84,7 +106,7 @@ async fn read_apart(server: &Server, request: TxnRequest) -> Result<(TxnReply, T
         let _turn = turn; // lasts until the read ends, even if the client does not wait for it
         Ok(within_limit(reader.txn_read_within(&request, bytes_max as usize))?.map(|reply| (reply, request)))
     };
-    let reply = server.apart(read).await?;
+    let reply = server.apart_with(breadth, reservation, read).await?;
     server.allow_blocking().await; // the response can be large
     reply.ok_or_else(|| {
         if budgeted == Some(bytes_max as usize) {
@@ -121,19 +143,6 @@ fn writes(request: &TxnRequest) -> bool {
 
 fn response(header: rpc::ResponseHeader, reply: TxnReply) -> rpc::TxnResponse {
     convert::txn_response(header, reply)
-}
-
-/// True if a transaction names more than single keys.
-fn has_ranges(request: &rpc::TxnRequest) -> bool {
-    use rpc::request_op::Request;
-    let is_range = |op: &rpc::RequestOp| match &op.request {
-        Some(Request::RequestRange(range)) => !range.range_end.is_empty(),
-        Some(Request::RequestDeleteRange(delete)) => !delete.range_end.is_empty(),
-        Some(Request::RequestTxn(nested)) => has_ranges(nested),
-        Some(Request::RequestPut(_)) | None => false,
-    };
-    request.compare.iter().any(|compare| !compare.range_end.is_empty())
-        || request.success.iter().chain(&request.failure).any(is_range)
 }
 
 /// The largest number of keys that a read-only transaction reads.

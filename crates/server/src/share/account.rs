@@ -1,6 +1,6 @@
 //! What a tenant has spent. Calls, bytes and CPU time all cost *time*, as the tenant's limits say: at 1,000 requests per
 //! second, a call costs a millisecond. The time that passes pays for it, in equal parts for the lanes that owe something.
-//! A lane can therefore use the whole limit while the others are idle, and never gets less than a third.
+//! A lane can therefore use the whole limit while the others are idle, and never gets less than a quarter.
 
 use std::time::{Duration, Instant};
 
@@ -13,7 +13,7 @@ pub(super) const BURST: Duration = Duration::from_millis(100);
 /// The largest debt of the lanes for short calls, so that one huge response does not stop them for long.
 pub(super) const SHORT_DEBT_MAX: Duration = Duration::from_secs(1);
 /// Long calls are charged what they have really cost, up to this debt.
-const BULK_DEBT_MAX: Duration = Duration::from_secs(600);
+const LONG_DEBT_MAX: Duration = Duration::from_secs(600);
 
 #[derive(Debug)]
 pub(super) struct Account {
@@ -54,7 +54,7 @@ impl Account {
     pub fn spend(&mut self, lane: Lane, amount: f64, per_second: impl FnOnce(&Limits) -> f64) {
         let per_second = per_second(&self.limits);
         if per_second > 0.0 {
-            let most = BURST + if lane == Lane::Bulk { BULK_DEBT_MAX } else { SHORT_DEBT_MAX };
+            let most = BURST + if lane.is_long() { LONG_DEBT_MAX } else { SHORT_DEBT_MAX };
             let cost = Duration::from_secs_f64((amount / per_second).min(most.as_secs_f64()));
             let owed = &mut self.owed[lane as usize];
             *owed = (*owed + cost).min(most);

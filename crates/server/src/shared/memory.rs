@@ -8,17 +8,15 @@ use kontiki_rpc_server::memory::{Charge, Priority};
 use tonic::Status;
 
 use super::Server;
+use super::turns::Turn;
 use crate::memory::CallMemory;
 use crate::memory::footprint::Extent;
+use crate::share::{Lane, current_lane};
 
 /// A response up to this length is covered by the charge for its stream.
 const SHORT_BYTES: usize = 512;
 /// What a piece of a response takes while it waits, in addition to its bytes.
 const PIECE_BYTES: usize = 512;
-/// A short key takes up to this many times its stored size in a result.
-const RESULT_GROWTH: usize = 4;
-/// Allows for writes between a reservation and its read.
-const RANGE_SPARE_BYTES: usize = 4 << 20;
 
 /// Bytes that are charged to a tenant until this is dropped.
 #[derive(Debug, Default)]
@@ -44,6 +42,65 @@ impl Held {
     }
 }
 
+/// Room for a response. A service [takes](Reservation::take) it only after all throttling, so that a call that is not
+/// allowed to run keeps no memory from those that are.
+#[derive(Debug, Default)]
+pub(crate) struct Reservation {
+    extent: Extent,
+    /// How many times its size the data takes as a result and in its encoding.
+    copies: usize,
+    charge: Option<Charge>,
+}
+
+impl Reservation {
+    pub fn new(extent: Extent, copies: usize) -> Reservation {
+        Reservation { extent, copies, charge: None }
+    }
+
+    /// Waits for the room, unless it has been taken already.
+    pub async fn take(&mut self, server: &Server) -> Result<(), Status> {
+        let is_needed = self.charge.is_none() && self.extent != Extent::default();
+        let Some(memory) = server.memory().filter(|_| is_needed) else { return Ok(()) };
+        let stored = || usize::try_from(server.store.reader().size().0).unwrap_or(usize::MAX);
+        let bytes = self.extent.bytes(server.settings.request_bytes_max, stored);
+        let bytes = bytes.saturating_mul(self.copies).min(server.settings.budgets.reservation_max());
+        let priority = if self.extent == Extent::VALUE {
+            Priority::Small
+        } else if self.extent.is_few_values() && current_lane() != Lane::Bulk {
+            Priority::Narrow
+        } else {
+            Priority::Bulk
+        };
+        self.charge = Some(Box::pin(memory.responses.reserve(bytes, priority)).await?);
+        Ok(())
+    }
+
+    /// Gives up the room until it is taken again.
+    pub fn release(&mut self) {
+        self.charge = None;
+    }
+
+    /// As [`Turn::room`], but a stalled client also loses this reservation until it reads again. The caller must not
+    /// hold data that is not charged.
+    pub async fn room<T>(
+        &mut self,
+        server: &Server,
+        turn: &mut Turn,
+        ready: impl Future<Output = T>,
+        give_back: impl FnOnce(),
+    ) -> Result<T, Status> {
+        let stall = || {
+            give_back();
+            self.release();
+        };
+        let room = turn.wait(ready, stall).await;
+        // In the same order as at the start, or two responses could wait for each other.
+        self.take(server).await?;
+        turn.come().await;
+        Ok(room)
+    }
+}
+
 impl Server {
     pub(crate) fn memory(&self) -> Option<&CallMemory> {
         self.tenant.as_ref().map(|scope| &scope.memory)
@@ -54,19 +111,11 @@ impl Server {
         Held(self.memory().map(|memory| memory.requests().overdraw(0)))
     }
 
-    /// Waits for room for a response. `copies` is how many times its size the data takes as a result and in its encoding.
-    pub(crate) async fn reserve(&self, extent: Extent, copies: usize) -> Result<Held, Status> {
-        let Some(memory) = self.memory().filter(|_| extent != Extent::default()) else { return Ok(Held(None)) };
-        let mut bytes = extent.values.saturating_mul(self.settings.request_bytes_max);
-        if extent.ranges > 0 {
-            let stored = usize::try_from(self.store.reader().size().0).unwrap_or(usize::MAX);
-            let range = stored.saturating_mul(RESULT_GROWTH).saturating_add(RANGE_SPARE_BYTES);
-            bytes = bytes.saturating_add(extent.ranges.saturating_mul(range));
-        }
-        let bytes = bytes.saturating_mul(copies).min(self.settings.budgets.reservation_max());
-        let priority = if extent == Extent::VALUE { Priority::Small } else { Priority::Bulk };
-        let charge = Box::pin(memory.responses.reserve(bytes, priority)).await?;
-        Ok(Held(Some(charge)))
+    /// Waits for room for a response.
+    pub(crate) async fn reserve(&self, extent: Extent, copies: usize) -> Result<Reservation, Status> {
+        let mut reservation = Reservation::new(extent, copies);
+        reservation.take(self).await?;
+        Ok(reservation)
     }
 
     /// The most memory for the result of a read that is not sent in pieces. None for the default tenant.
@@ -74,24 +123,28 @@ impl Server {
         self.memory().map(|_| self.settings.budgets.reservation_max() / 2)
     }
 
-    /// Replaces a reservation by a charge for the response itself.
-    pub(crate) fn settle(&self, reservation: Held, response: Bytes) -> Result<Bytes, Status> {
-        let Some(memory) = self.memory().filter(|_| response.len() > SHORT_BYTES) else { return Ok(response) };
-        if reservation.0.is_none() {
-            return Ok(memory.responses.try_charge(response.len())?.hold(response));
-        }
-        // The result of a write is within the second limit, also as JSON, and must not be dropped.
+    /// Replaces a reservation by a charge for the response itself. This cannot fail, because a write has been executed.
+    pub(crate) fn settle(&self, reservation: Reservation, response: Bytes) -> Bytes {
+        let Some(memory) = self.memory().filter(|_| response.len() > SHORT_BYTES) else { return response };
+        // A response without a reservation grows with its request, whose larger charge it replaces.
+        let mut charge = reservation.charge.unwrap_or_else(|| memory.new_charge());
+        charge.force_resize(response.len() + PIECE_BYTES);
+        charge.hold_unread(response, memory.eviction())
+    }
+
+    /// The same for a call that has changed nothing, and so may still fail.
+    pub(crate) fn settle_read(&self, reservation: Reservation, response: Bytes) -> Result<Bytes, Status> {
         let bytes_max = self.settings.budgets.reservation_max().max(ANSWER_BYTES_MAX / 2 * 3);
-        if response.len() > bytes_max {
+        if self.tenant.is_some() && response.len() > bytes_max {
             return Err(too_large(bytes_max));
         }
-        Ok(self.charge_sent(response))
+        Ok(self.settle(reservation, response))
     }
 
     /// Charges a piece of a response that only waits for the client to read it.
     pub(crate) fn charge_sent(&self, piece: Bytes) -> Bytes {
         match self.memory() {
-            Some(memory) => memory.responses.overdraw(piece.len() + PIECE_BYTES).hold(piece),
+            Some(memory) => memory.responses.overdraw(piece.len() + PIECE_BYTES).hold_unread(piece, memory.eviction()),
             None => piece,
         }
     }

@@ -15,11 +15,13 @@ use std::time::{Duration, Instant};
 use kontiki_api::rpc::ResponseHeader;
 use kontiki_etcd_health::facts::Facts;
 use kontiki_kv::{Failure, Proposer};
+use kontiki_store::tenants::Breadth;
 use kontiki_store::{Caller, Leadership, Store, StoreError};
 use tokio::sync::watch;
 use tonic::{Code, Status};
 
 use self::hashes::Hashes;
+use self::memory::Reservation;
 use self::turns::Turns;
 use crate::errors;
 use crate::grpc::Metadata;
@@ -136,17 +138,29 @@ impl Server {
         &self,
         read: impl FnOnce() -> Result<T, Failure> + Send + 'static,
     ) -> Result<T, Status> {
+        self.apart_with(Breadth::Wide, &mut Reservation::default(), read).await
+    }
+
+    /// The same for a read whose result needs a reservation. That is taken when the read may begin.
+    pub(crate) async fn apart_with<T: Send + 'static>(
+        &self,
+        breadth: Breadth,
+        reservation: &mut Reservation,
+        read: impl FnOnce() -> Result<T, Failure> + Send + 'static,
+    ) -> Result<T, Status> {
+        let lane = Lane::of(breadth);
         let scope = self.tenant.clone();
         let turn = match &scope {
-            Some(scope) => scope.share.background_turn().await,
+            Some(scope) => scope.share.background_turn(breadth).await,
             None => None,
         };
+        reservation.take(self).await?;
         let read = move || {
             let Some(scope) = scope else { return read() };
             let _turn = turn; // lasts until the read ends, even if the client does not wait for it
-            let result = scope.share.run_long(Lane::Bulk, read);
+            let result = scope.share.run_long(lane, read);
             // Dormancy would cancel the debt.
-            scope.tenant.keep_open_for(scope.share.debt(Lane::Bulk));
+            scope.tenant.keep_open_for(scope.share.debt(lane));
             result
         };
         match tokio::task::spawn_blocking(read).await {

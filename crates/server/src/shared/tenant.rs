@@ -5,7 +5,7 @@ use std::sync::atomic::AtomicUsize;
 
 use kontiki_api::rpc;
 use kontiki_kv::{Command, Member, Proposer};
-use kontiki_store::tenants::{Host, Tenant};
+use kontiki_store::tenants::{Breadth, Host, Tenant};
 use kontiki_store::{Applied, Store, StoreError};
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tonic::Status;
@@ -108,11 +108,17 @@ impl Server {
 
     /// Moves a tenant's call to its bulk lane, because the cost of the call grows with the tenant's data.
     pub(crate) async fn begin_bulk(&self) -> Result<(), Status> {
+        self.begin_ranges(Breadth::Wide).await
+    }
+
+    /// Moves a tenant's call to the lane for ranges of this breadth.
+    pub(crate) async fn begin_ranges(&self, breadth: Breadth) -> Result<(), Status> {
+        let lane = Lane::of(breadth);
         let Some(scope) = &self.tenant else { return Ok(()) };
-        if !scope.share.debt(Lane::Bulk).is_zero() {
+        if !scope.share.debt(lane).is_zero() {
             scope.tenant.count_delay();
         }
-        let is_admitted = Box::pin(scope.share.move_to_bulk()).await;
+        let is_admitted = Box::pin(scope.share.move_to(lane)).await;
         if is_admitted { Ok(()) } else { Err(errors::store(StoreError::TooManyRequests)) }
     }
 
@@ -123,13 +129,19 @@ impl Server {
         }
     }
 
-    /// Proposes a command that `is_long` if it goes through ranges of keys. A tenant has one such command at a time, and
-    /// has paid for it before the next one begins.
-    pub(crate) async fn propose_in_turn(&self, command: Command, is_long: bool) -> Result<Applied, StoreError> {
-        let Some(scope) = self.tenant.as_ref().filter(|_| is_long) else {
-            return self.store.propose(command).await;
-        };
-        let turn = Box::pin(scope.range_write_turn()).await;
+    /// Waits until a command with ranges of this breadth may be proposed. A tenant has one command of each breadth at a
+    /// time, and has paid for it before the next one begins. None if the command needs no turn.
+    pub(crate) async fn range_write_turn(&self, breadth: Option<Breadth>) -> Option<OwnedSemaphorePermit> {
+        Box::pin(self.tenant.as_ref()?.range_write_turn(breadth?)).await
+    }
+
+    /// Proposes a command, in its [turn](Server::range_write_turn) if it has one.
+    pub(crate) async fn propose_in_turn(
+        &self,
+        command: Command,
+        turn: Option<OwnedSemaphorePermit>,
+    ) -> Result<Applied, StoreError> {
+        let Some(turn) = turn else { return self.store.propose(command).await };
         let store = self.store.clone();
         // The turn lasts until the command is applied, even if the client does not wait for it.
         let proposing = tokio::spawn(async move {
@@ -143,9 +155,9 @@ impl Server {
 }
 
 impl Scope {
-    async fn range_write_turn(&self) -> Option<OwnedSemaphorePermit> {
-        let turn = self.share.range_write_turn().await;
-        self.tenant.until_range_writes_are_paid().await;
+    async fn range_write_turn(&self, breadth: Breadth) -> Option<OwnedSemaphorePermit> {
+        let turn = self.share.range_write_turn(breadth).await;
+        self.tenant.until_range_writes_are_paid(breadth).await;
         turn
     }
 

@@ -52,6 +52,11 @@ impl Turns {
         Turn { line, weight, permit }
     }
 
+    /// The same without starting the turn, which [`Turn::come`] does.
+    pub(crate) fn later(&self, weight: u32) -> Turn {
+        Turn { line: Arc::clone(&self.moving), weight, permit: None }
+    }
+
     /// Waits for the right to hold a complete range in memory and sort it.
     pub(crate) async fn sort(&self) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.sorting).acquire_owned().await.ok()
@@ -74,15 +79,20 @@ impl Turn {
 
     /// Waits until the client accepts more. If that takes long, calls `give_back` and lets others have the turn.
     pub(crate) async fn room<T>(&mut self, ready: impl Future<Output = T>, give_back: impl FnOnce()) -> T {
+        let room = self.wait(ready, give_back).await;
+        self.come().await;
+        room
+    }
+
+    /// The same, but a turn that was lost does not start again.
+    pub(crate) async fn wait<T>(&mut self, ready: impl Future<Output = T>, give_back: impl FnOnce()) -> T {
         let mut ready = std::pin::pin!(ready);
         if let Ok(room) = tokio::time::timeout(STALL, &mut ready).await {
             return room;
         }
         give_back();
         self.permit = None;
-        let room = ready.await;
-        self.come().await;
-        room
+        ready.await
     }
 }
 

@@ -21,12 +21,54 @@ pub(super) fn is_short(entries: &[Committed], operations_max: usize) -> bool {
     proposals.map(|proposal| operations(&proposal)).fold(0, usize::saturating_add) <= operations_max
 }
 
-/// True if a command compares, reads or deletes a range of keys.
-pub(super) fn is_range_write(command: &Command) -> bool {
-    match command {
-        Command::DeleteRange(delete) => of_range(&delete.range) == UNBOUNDED,
-        Command::Txn(txn) => of_txn(txn, &Proposer::Member) == UNBOUNDED,
-        _ => false,
+/// The kinds of requests that cover a range of keys. They are throttled separately, so that locks and elections do not
+/// wait until a tenant has paid for its lists.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Breadth {
+    /// The only ranges are reads with a small limit.
+    Narrow,
+    /// Any other read of a range, or a comparison or a deletion of one.
+    Wide,
+}
+
+impl Breadth {
+    /// The number of kinds.
+    pub const COUNT: usize = 2;
+    /// The largest limit of a narrow read.
+    const LIMIT_MAX: i64 = 100;
+
+    /// For a read of a range with this limit.
+    #[must_use]
+    pub fn of_limit(limit: i64) -> Breadth {
+        if (1..=Breadth::LIMIT_MAX).contains(&limit) { Breadth::Narrow } else { Breadth::Wide }
+    }
+
+    /// None if the transaction names only single keys.
+    #[must_use]
+    pub fn of_txn(txn: &TxnRequest) -> Option<Breadth> {
+        let of_operation = |operation: &RequestOp| match operation {
+            RequestOp::Range(read) => Breadth::of_keys(&read.range).map(|_| Breadth::of_limit(read.limit)),
+            RequestOp::Put(_) => None,
+            RequestOp::DeleteRange(delete) => Breadth::of_keys(&delete.range),
+            RequestOp::Txn(nested) => Breadth::of_txn(nested),
+        };
+        let compared = txn.compare.iter().filter_map(|compare| Breadth::of_keys(&compare.range));
+        compared.chain(txn.success.iter().chain(&txn.failure).filter_map(of_operation)).max()
+    }
+
+    /// For a comparison or a deletion. None for a single key.
+    #[must_use]
+    pub fn of_keys(range: &KeyRange) -> Option<Breadth> {
+        (!range.range_end.is_empty()).then_some(Breadth::Wide)
+    }
+
+    /// None unless the command compares, reads or deletes a range of keys.
+    pub(super) fn of_command(command: &Command) -> Option<Breadth> {
+        match command {
+            Command::DeleteRange(delete) => Breadth::of_keys(&delete.range),
+            Command::Txn(txn) => Breadth::of_txn(txn),
+            _ => None,
+        }
     }
 }
 
@@ -103,7 +145,7 @@ mod tests {
         let delete = RequestOp::DeleteRange(DeleteRangeRequest { range, prev_kv: false });
         let inner = TxnRequest { failure: vec![delete], ..TxnRequest::default() };
         let nested = Command::Txn(TxnRequest { success: vec![RequestOp::Txn(inner)], ..TxnRequest::default() });
-        assert!(is_range_write(&nested));
+        assert_eq!(Breadth::of_command(&nested), Some(Breadth::Wide));
         assert!(!is_short(&[entry(&Proposer::Anonymous, &nested)], 4));
     }
 }

@@ -15,6 +15,7 @@ use kontiki_world::data_dir::sync_inherited_names;
 use kontiki_world::{DirectoryLock, OpenMode, before};
 use tokio::sync::watch;
 
+use super::effort::Breadth;
 use super::error::TenantError;
 use super::machine::TenantMachine;
 use super::membership::{Roster, is_from_before_force};
@@ -185,11 +186,11 @@ impl Tenant {
 
     /// Waits until the tenant may propose a command that covers a range of keys: this member has applied the earlier
     /// ones, and their CPU time is paid for. Every member applies them, so it does not matter where they were proposed.
-    pub async fn until_range_writes_are_paid(&self) {
+    pub async fn until_range_writes_are_paid(&self, breadth: Breadth) {
         let mut is_counted = false;
         loop {
             let percent = self.slot.cpu_percent();
-            let wait = self.slot.shared().range_writes.wait(self.slot.site.now(), percent);
+            let wait = self.slot.shared().range_writes[breadth as usize].wait(self.slot.site.now(), percent);
             if wait.is_zero() {
                 return;
             }

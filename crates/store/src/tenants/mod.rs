@@ -70,6 +70,7 @@ pub use crate::snapshot_file::replay_snapshot;
 pub use admin::{Change, Port, Replace, Which};
 pub use backup_age::{BackupAge, BackupSurvey};
 pub use cpu::run_yielding;
+pub use effort::Breadth;
 pub use error::{TenantError, check_name};
 pub use former_members::record_former_members;
 pub use host::{Figures, Host, HostOptions, HostParts, Tenant};

@@ -15,6 +15,7 @@ use tokio::sync::{Notify, watch};
 
 use super::backup_age::BackupTracker;
 use super::cpu::RangeWrites;
+use super::effort::Breadth;
 use super::error::TenantError;
 use super::files::{Files, OpenError};
 use super::open_tenant::OpenTenant;
@@ -110,7 +111,7 @@ pub(super) struct Shared {
     pub unsaved_bytes: u64,
     /// The time spent applying commands that the server has not charged to the tenant yet.
     pub apply_time: Duration,
-    pub range_writes: RangeWrites,
+    pub range_writes: [RangeWrites; Breadth::COUNT],
     /// The state has had everything that was committed when this process started.
     pub has_caught_up: bool,
     /// The engine has the replica, or the order to create it.

@@ -13,7 +13,7 @@ use super::TenantMachine;
 use crate::link::lock;
 use crate::machine::apply::Finished;
 use crate::tenants::cpu::run_yielding;
-use crate::tenants::effort::{is_range_write, is_short};
+use crate::tenants::effort::{Breadth, is_short};
 use crate::tenants::site::Urgency;
 
 /// Lease renewals wait for a job, so leases do not expire once it has run for this long,
@@ -34,7 +34,8 @@ pub(super) struct Running {
 struct JobResult {
     finished: Finished,
     time: Duration,
-    has_range_writes: bool,
+    /// That of the widest range write.
+    breadth: Option<Breadth>,
 }
 
 impl TenantMachine {
@@ -67,13 +68,13 @@ impl TenantMachine {
         let running = Running { first: entries[0].index, unsaved_bytes, began: now, result: Arc::clone(&result) };
         let job = open.machine.begin_job(entries)?;
         open.running = Some(running);
-        self.slot.shared().range_writes.running_since = Some(now);
+        self.slot.shared().range_writes.iter_mut().for_each(|writes| writes.running_since = Some(now));
         let slot = Arc::downgrade(&self.slot);
         let clock = Arc::clone(&site.environment.clock);
         let work = move || {
             let (finished, time) = run_yielding(move || clock.now(), || job.run());
-            let has_range_writes = finished.commands().any(is_range_write);
-            *lock(&result) = Some(JobResult { finished, time, has_range_writes });
+            let breadth = finished.commands().filter_map(Breadth::of_command).max();
+            *lock(&result) = Some(JobResult { finished, time, breadth });
             if let Some(slot) = slot.upgrade() {
                 slot.poke();
             }
@@ -90,15 +91,15 @@ impl TenantMachine {
         if now > began + STALL {
             open.leases_held_until = now + AFTER_STALL;
         }
-        let Some(JobResult { finished, time, has_range_writes }) = lock(&running.result).take() else { return Ok(()) };
+        let Some(JobResult { finished, time, breadth }) = lock(&running.result).take() else { return Ok(()) };
         open.running = None;
 
         // The tenant is charged before its clients get their responses and send more.
         let percent = self.slot.cpu_percent();
         let mut shared = self.slot.shared();
-        shared.range_writes.running_since = None;
-        if has_range_writes {
-            shared.range_writes.charge(began, time, percent);
+        shared.range_writes.iter_mut().for_each(|writes| writes.running_since = None);
+        if let Some(breadth) = breadth {
+            shared.range_writes[breadth as usize].charge(began, time, percent);
         } else {
             shared.apply_time += time;
         }
@@ -115,7 +116,7 @@ impl TenantMachine {
     pub(super) fn abandon_job(&mut self) {
         if let Some(open) = &mut self.open {
             open.running = None;
-            self.slot.shared().range_writes.running_since = None;
+            self.slot.shared().range_writes.iter_mut().for_each(|writes| writes.running_since = None);
         }
     }
 }
