@@ -203,6 +203,8 @@ async fn writes_and_gets_succeed_while_watches_overdraw_the_budget() {
     for number in 0..800 {
         put(&host.greedy, &format!("big/{number}"), vec![0; 16_000]).await.unwrap();
     }
+    let oldest = KvClient::new(host.greedy.clone()).range(oldest_key("big")).await;
+    assert_eq!(oldest.unwrap().into_inner().kvs[0].key, "big/0", "a sort with a limit holds only a few values");
     let rpc::RangeRequest { key, range_end, .. } = hoards::all_keys();
     let create =
         rpc::WatchCreateRequest { key: key.clone(), range_end: range_end.clone(), prev_kv: true, ..Default::default() };
