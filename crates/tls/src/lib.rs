@@ -45,6 +45,8 @@ mod san;
 #[cfg(feature = "rustls")]
 mod self_signed;
 #[cfg(feature = "rustls")]
+mod shared_authority;
+#[cfg(feature = "rustls")]
 mod socket;
 mod usage;
 #[cfg(feature = "rustls")]
@@ -76,6 +78,8 @@ pub use plain::PlainSocket;
 pub use role::Role;
 #[cfg(feature = "rustls")]
 pub use self_signed::self_signed;
+#[cfg(feature = "rustls")]
+pub use shared_authority::shared_authority;
 #[cfg(feature = "rustls")]
 pub use socket::TlsSocket;
 pub use usage::TlsUsage;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use kontiki_cli::url::Url;
 use kontiki_cli::{ConfigError, value_error};
 use kontiki_server::is_tenant_certificate;
-use kontiki_tls::{TlsFiles, Validity};
+use kontiki_tls::{TlsFiles, shared_authority};
 
 use crate::flags::Settings;
 
@@ -77,24 +77,16 @@ impl IdentitySettings {
             );
             return Ok(());
         }
-        let of_clients = authorities("trusted-ca-file", client);
-        let shared = authorities("peer-trusted-ca-file", peer).into_iter().find(|ca| of_clients.contains(ca));
-        match shared {
+        match shared_authority(client, peer) {
             Some(ca) if peer.allowed_cn.is_empty() && peer.allowed_hostname.is_empty() => Err(value_error(
                 FLAG,
                 format!(
-                    "the CA {} is trusted for both clients and peers, so any client could connect to the peer port. \
-                     Use a separate CA in --peer-trusted-ca-file, or list the members in --peer-cert-allowed-cn or \
-                     --peer-cert-allowed-hostname",
-                    ca.name
+                    "the CA {ca} is trusted for both clients and peers, directly or through an intermediate CA, so any \
+                     client could connect to the peer port. Use an unrelated CA in --peer-trusted-ca-file, or list the \
+                     members in --peer-cert-allowed-cn or --peer-cert-allowed-hostname"
                 ),
             )),
             Some(_) | None => Ok(()),
         }
     }
-}
-
-/// A file that cannot be read is reported when the ports are opened.
-fn authorities(flag: &'static str, tls: &TlsFiles) -> Vec<Validity> {
-    tls.trusted_ca_file.as_ref().and_then(|file| Validity::in_file(flag, file).ok()).unwrap_or_default()
 }

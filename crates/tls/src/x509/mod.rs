@@ -5,6 +5,7 @@
 //! follows: a server's certificate may itself be the trusted one, may be marked as an authority, or may have version 1.
 //! In other cases they are stricter: an expired authority is not accepted, even if it is in the file.
 
+mod ancestry;
 mod authorities;
 mod certificate;
 mod constraints;
@@ -21,6 +22,7 @@ mod time;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use ancestry::root_of;
 pub(crate) use authorities::{Authorities, Purpose};
 pub(crate) use certificate::{Certificate, PublicKey};
 pub(crate) use refusal::Refusal;
