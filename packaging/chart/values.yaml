@@ -84,7 +84,7 @@ backup:
   retention: 7d
 
 # Restores the empty volumes of a new installation from the destination in `backup`. Disable it once the members are
-# ready.
+# ready. This restores only the default tenant. Restore the other tenants with `kontiki tenant restore --all`.
 restore:
   enabled: false
   # Flags for `kontiki backup restore`, such as `time: 2026-12-24T18:00:00Z` for point-in-time recovery. By default,
