@@ -118,15 +118,15 @@ struct ChangeFlags {
     /// list
     #[arg(long, value_name = "TENANTS", value_parser = names)]
     admit: Option<BTreeSet<String>>,
-    /// Bind a certificate's common name (CN) to this tenant, so that it selects the tenant and is confined to it. Can
-    /// be repeated
+    /// Bind certificate common names (CN) to this tenant, so that they select the tenant and are confined to it.
+    /// Separate names with commas, and escape a comma within a name with a backslash. Requires strict identity mode
     #[arg(long, value_name = "CN")]
     bind: Vec<String>,
-    /// Remove the binding of a common name, which revokes its access. Can be repeated
+    /// Remove the bindings of common names, separated by commas, which revokes their access
     #[arg(long, value_name = "CN")]
     unbind: Vec<String>,
-    /// Accept a kontiki-tenant:NAME certificate only if its validity starts at or after this time, such as `now` or
-    /// "10m ago". `any` also accepts the certificates of an earlier tenant with the same name
+    /// Accept a certificate for kontiki-tenant:NAME or for a bound name only if its validity starts at or after this
+    /// time, such as `now` or "10m ago". `any` also accepts the certificates of other tenants that had these names
     #[arg(long, value_name = "TIME", value_parser = since)]
     certificates_since: Option<u64>,
     /// Storage quota, such as 8GiB [default: the members' --quota-backend-bytes]
@@ -163,6 +163,14 @@ fn names(text: &str) -> Result<BTreeSet<String>, String> {
     text.split(',').filter(|part| !part.trim().is_empty()).map(name).collect()
 }
 
+/// Splits the values of a flag at each comma that no backslash precedes. `None` if the flag was not given.
+fn common_names(values: &[String]) -> Option<BTreeSet<String>> {
+    // No argument can contain a null character.
+    let values: Vec<String> = values.iter().map(|value| value.replace("\\,", "\0")).collect();
+    let names = values.iter().flat_map(|value| value.split(',')).map(|name| name.trim().replace('\0', ","));
+    (!values.is_empty()).then(|| names.collect())
+}
+
 fn since(text: &str) -> Result<u64, String> {
     if text == "any" { Ok(0) } else { time::local_moment_of(text) }
 }
@@ -177,7 +185,6 @@ fn size(text: &str) -> Result<u64, String> {
 
 impl ChangeFlags {
     fn change(self) -> Change {
-        let names = |names: Vec<String>| (!names.is_empty()).then(|| BTreeSet::from_iter(names));
         Change {
             port: self.port,
             admits: self.admit,
@@ -187,8 +194,8 @@ impl ChangeFlags {
             cpu_percent: self.cpu_percent,
             watches: self.watches,
             certificate_names: None,
-            bind: names(self.bind),
-            unbind: names(self.unbind),
+            bind: common_names(&self.bind),
+            unbind: common_names(&self.unbind),
             certificates_since_ms: self.certificates_since,
         }
     }
@@ -215,17 +222,27 @@ fn carry_out(TenantArgs { mut settings, command }: TenantArgs) -> Result<(), Fai
     let admin = runtime.block_on(Admin::connect(Context::new(settings)?))?;
     let ask = |method, path: String, body| runtime.block_on(admin.ask(method, &path, &body));
     let is_new = matches!(command, TenantCommand::Create { .. });
+    let update = |name: &str, change: &Change| {
+        ask(Method::PATCH, format!("/{name}"), json!(change)).inspect(show::warn_of_lenient_members)
+    };
     let answer = match command {
         TenantCommand::List => runtime.block_on(admin.get_from_all(""))?,
         TenantCommand::Show { name } => runtime.block_on(admin.get_from_all(&format!("/{name}")))?,
-        TenantCommand::Create { name, change } => ask(Method::PUT, format!("/{name}"), json!(change.change()))?,
+        TenantCommand::Create { name, change } => {
+            let change = change.change();
+            let tenant = ask(Method::PUT, format!("/{name}"), json!(change))?;
+            if change.bind.is_some() {
+                show::warn_of_lenient_members(&tenant);
+            }
+            tenant
+        }
         TenantCommand::Set { name, change } => match change.change() {
             change if change == Change::default() => {
                 return Err(Failure::arguments(
                     "no settings to change were specified: see `kontiki tenant set --help`",
                 ));
             }
-            change => ask(Method::PATCH, format!("/{name}"), json!(change))?,
+            change => update(&name, &change)?,
         },
         TenantCommand::Delete { name, keep, which } => {
             let query = [
@@ -273,8 +290,7 @@ fn carry_out(TenantArgs { mut settings, command }: TenantArgs) -> Result<(), Fai
             if has_change {
                 let advice =
                     "The data was restored, but the settings were not applied. Apply them with `kontiki tenant set`";
-                ask(Method::PATCH, format!("/{name}"), json!(change))
-                    .map_err(|failure| failure.advising(Some(advice.to_owned())))?
+                update(name, &change).map_err(|failure| failure.advising(Some(advice.to_owned())))?
             } else {
                 tenant
             }

@@ -16,7 +16,7 @@ use tonic::Status;
 use crate::arrival::{CommonName, ListenerKind};
 use crate::call::Rest;
 use crate::connection_limits::within_open_files;
-use crate::identity::{Client, Identifier};
+use crate::identity::Identifier;
 use crate::options::ServerOptions;
 use crate::selection::Selection;
 use crate::shared::Server;
@@ -96,15 +96,11 @@ impl Service for Endpoint {
 
     fn respond<'a>(&'a self, arrival: &'a Arrival, mut request: Request<Body>) -> BoxFuture<'a, Response<Body>> {
         add_name(&mut request, arrival);
-        match self.identifier.at_once(arrival, request.uri().path()) {
-            Some(client) => self.respond_to(client, arrival, request),
-            None => Box::pin(async move {
-                match self.identifier.later(arrival).await {
-                    Ok(client) => self.respond_to(client, arrival, request).await,
-                    Err(status) => web::refuse(&status),
-                }
-            }),
-        }
+        let Some(selection) = Selection::of(self.tenant, self.identifier.identify(arrival), arrival, &mut request)
+        else {
+            return Box::pin(web::respond(&self.server, self.kind, arrival.secure, request));
+        };
+        Box::pin(tenant_call::http(&self.server, selection, arrival, self.kind, request))
     }
 }
 
@@ -117,44 +113,10 @@ impl Endpoint {
         respond: SendResponse<Bytes>,
     ) -> BoxFuture<'a, Rest> {
         add_name(&mut request, arrival);
-        match self.identifier.at_once(arrival, request.uri().path()) {
-            Some(client) => self.begin_for(client, arrival, unsent, request, respond),
-            None => Box::pin(async move {
-                match self.identifier.later(arrival).await {
-                    Ok(client) => self.begin_for(client, arrival, unsent, request, respond).await,
-                    Err(status) => {
-                        grpc::refuse(respond, &status);
-                        None
-                    }
-                }
-            }),
-        }
-    }
-
-    fn begin_for<'a>(
-        &'a self,
-        client: Client,
-        arrival: &'a Arrival,
-        unsent: Unsent,
-        mut request: Request<RecvStream>,
-        respond: SendResponse<Bytes>,
-    ) -> BoxFuture<'a, Rest> {
-        match Selection::of(self.tenant, client, arrival, &mut request) {
+        match Selection::of(self.tenant, self.identifier.identify(arrival), arrival, &mut request) {
             None => Box::pin(call::serve(&self.server, unsent, request.map(RequestStream::Direct), respond)),
             Some(selection) => Box::pin(tenant_call::grpc(&self.server, selection, arrival, unsent, request, respond)),
         }
-    }
-
-    fn respond_to<'a>(
-        &'a self,
-        client: Client,
-        arrival: &'a Arrival,
-        mut request: Request<Body>,
-    ) -> BoxFuture<'a, Response<Body>> {
-        let Some(selection) = Selection::of(self.tenant, client, arrival, &mut request) else {
-            return Box::pin(web::respond(&self.server, self.kind, arrival.secure, request));
-        };
-        Box::pin(tenant_call::http(&self.server, selection, arrival, self.kind, request))
     }
 }
 

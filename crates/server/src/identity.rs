@@ -4,27 +4,23 @@
 //! |---|---|---|
 //! | `kontiki-tenant:NAME` | confined to the tenant | the same |
 //! | in `--admin-cert-cn` | unconfined | |
-//! | bound to a tenant | confined to the tenant | the same |
-//! | formerly bound | rejected | the same |
+//! | bound to a tenant | confined to the tenant | the same, if the member knows the binding |
+//! | formerly bound | rejected | the same, if the member knows the binding |
 //! | any other, or none | rejected | unconfined |
 //!
 //! Strict identity mode tells administrators from all other clients by its flag alone. So a stale or unreadable tenant
-//! directory never makes an administrator, and never locks one out.
+//! directory never makes an administrator, and never locks one out. Bindings therefore isolate tenants only in that
+//! mode.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use kontiki_rpc_server::Arrival;
 use kontiki_store::tenants::{Bound, Host, Tenants};
-use tokio::sync::watch;
 use tonic::Status;
 
 use crate::arrival::ListenerKind;
 use crate::shared::Server;
 use crate::tenant_names::{in_certificate, in_host};
-
-/// How long a request waits for a starting member to read the tenant directory.
-const CATALOG_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What a client may use.
 #[derive(Debug)]
@@ -65,7 +61,14 @@ impl Certificate {
             )));
         }
         let problem = match host.map_or(Bound::Never, |host| host.bound(name)) {
-            Bound::To(tenant) => return Ok(tenant),
+            Bound::To { tenant, since_ms } if self.issued_ms >= since_ms => return Ok(tenant),
+            Bound::To { .. } => {
+                return Err(Status::permission_denied(format!(
+                    "kontiki: the certificate was issued before its common name {name:?} was bound to the current \
+                     tenant, or has been revoked: issue a new certificate, or accept older ones with `kontiki tenant \
+                     set --certificates-since`"
+                )));
+            }
             Bound::Formerly => "has been unbound from its tenant, or its tenant has been deleted",
             Bound::Never => "is not listed in --admin-cert-cn and is not bound to a tenant",
         };
@@ -80,7 +83,6 @@ impl Certificate {
 pub(crate) struct Identifier {
     server: Arc<Server>,
     tenants: Option<Tenants>,
-    caught_up: watch::Receiver<bool>,
     /// The metrics listener exists for probes and scrapers, which are no administrators.
     is_for_metrics: bool,
 }
@@ -90,65 +92,33 @@ impl Identifier {
         Identifier {
             server: Arc::clone(server),
             tenants: server.store.tenants(),
-            caught_up: server.store.caught_up(),
             is_for_metrics: kind == ListenerKind::Metrics,
         }
     }
 
-    /// Identifies the client of a request for `path`. None if the request must wait for [`Identifier::later`].
-    pub fn at_once(&self, arrival: &Arrival, path: &str) -> Option<Client> {
-        // Operators need the other requests to repair a member that cannot read the directory.
-        self.identify(arrival).or_else(|| (!uses_data(path)).then_some(Client::Unconfined))
-    }
-
-    /// Identifies a client once this member knows the bindings.
-    pub async fn later(&self, arrival: &Arrival) -> Result<Client, Status> {
-        self.server.until_caught_up().await?;
-        if let Some(tenants) = self.tenants.as_ref().filter(|tenants| tenants.exist()) {
-            let read = async {
-                let mut changes = tenants.until_running().await.changes();
-                drop(changes.wait_for(|revision| *revision > 0).await);
-            };
-            // After a timeout, the client is still unidentified.
-            let _ = tokio::time::timeout(CATALOG_TIMEOUT, read).await;
-        }
-        self.identify(arrival).ok_or_else(|| {
-            Status::unavailable(
-                "kontiki: this member has not read the tenant directory yet, so it cannot tell whether the \
-                 certificate is bound to a tenant; try another member",
-            )
-        })
-    }
-
-    /// None if the answer depends on bindings that this member has not read yet.
-    fn identify(&self, arrival: &Arrival) -> Option<Client> {
-        let confined = || Some(Client::Confined(Certificate::of(arrival)));
+    /// Identifies a client. This never waits for the tenant directory.
+    pub fn identify(&self, arrival: &Arrival) -> Client {
         let name = arrival.certificate_name.as_deref();
         let administrators = &self.server.settings.administrators;
-        if name.is_some_and(|name| in_certificate(name).is_some()) {
-            return confined();
-        }
-        if name.is_some_and(|name| administrators.contains(name)) {
-            return Some(Client::Unconfined);
-        }
-        if !administrators.is_empty() && !self.is_for_metrics {
-            return confined();
-        }
-        let (Some(name), Some(tenants)) = (name, &self.tenants) else { return Some(Client::Unconfined) };
-        // Read first: a member that has caught up knows whether the cluster has tenants.
-        let has_caught_up = *self.caught_up.borrow();
-        match tenants.running().filter(|host| host.has_catalog()) {
-            Some(host) if host.bound(name) == Bound::Never => Some(Client::Unconfined),
-            Some(_) => confined(),
-            None => (has_caught_up && !tenants.exist()).then_some(Client::Unconfined),
-        }
+        let is_strict = !administrators.is_empty() && !self.is_for_metrics;
+        let is_confined = match name {
+            Some(name) if in_certificate(name).is_some() => true,
+            Some(name) if administrators.contains(name) => false,
+            Some(name) => is_strict || self.is_known_as_bound(name),
+            None => is_strict,
+        };
+        if is_confined { Client::Confined(Certificate::of(arrival)) } else { Client::Unconfined }
+    }
+
+    fn is_known_as_bound(&self, name: &str) -> bool {
+        self.tenants.as_ref().and_then(Tenants::running).is_some_and(|host| host.bound(name) != Bound::Never)
     }
 
     /// The name under which a connection counts toward `--tenant-max-connections`. None for the default tenant. `port`
     /// is the ID of the tenant whose port the client uses.
     pub fn account(&self, port: Option<u64>, arrival: &Arrival) -> Option<String> {
         let host = self.tenants.as_ref().and_then(Tenants::running);
-        if let Some(Client::Confined(certificate)) = self.identify(arrival) {
+        if let Client::Confined(certificate) = self.identify(arrival) {
             // A rejected certificate must not use up the connections of a tenant that it names.
             let rejected = |_| format!("(certificate {})", certificate.common_name);
             return Some(certificate.owner(host.as_deref()).unwrap_or_else(rejected));
@@ -161,28 +131,13 @@ impl Identifier {
     }
 }
 
-/// Whether a request for this path of gRPC or of the JSON gateway may use the keys, leases or users of a tenant.
-fn uses_data(path: &str) -> bool {
-    const OTHERS: [&str; 6] =
-        [".Cluster/", ".Maintenance/", "/Authenticate", "/cluster/", "/maintenance/", "/authenticate"];
-    (path.starts_with("/etcdserverpb.") || path.starts_with("/v3")) && !OTHERS.iter().any(|other| path.contains(other))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::methods::{METHODS, Method};
-
-    #[test]
-    fn requests_for_data_wait_for_the_bindings_and_repairs_do_not() {
-        for info in &METHODS {
-            let is_repair =
-                info.method.changes_cluster() || [Method::Status, Method::Authenticate].contains(&info.method);
-            for path in info.gateway.iter().chain([&info.path]) {
-                assert!(!info.method.shows_data() || uses_data(path), "{path}");
-                assert!(!is_repair || !uses_data(path), "{path}");
-            }
-        }
-        assert!(!uses_data("/health") && !uses_data("/metrics"));
-    }
+/// Why the peer port rejects a certificate with this common name, if it does.
+///
+/// Bound names are not checked. Strict identity mode keeps all clients from the peer port, with a separate CA or a list
+/// of the members' names.
+#[doc(hidden)]
+#[must_use]
+pub fn peer_objection(name: &str) -> Option<String> {
+    in_certificate(name)
+        .map(|_| format!("the certificate {name:?} belongs to a tenant, and is not accepted on the peer port"))
 }

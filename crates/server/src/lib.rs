@@ -6,7 +6,7 @@
 //! - `endpoint`: what each kind of listener serves, and with which limits. `kontiki-rpc-server` has the connections themselves.
 //! - `selection`: to which tenant a request belongs. `tenant_ports` opens their ports, and `tenant_call` serves
 //!   their requests within the limits of `share` and `memory`.
-//! - `identity`: what a client's certificate allows. `peer_names` keeps the certificates of tenants from the peer port.
+//! - `identity`: what a client's certificate allows.
 //! - `web`: the JSON gateway, health, version, metrics and, with the feature `console`, the console.
 //! - `call`: a gRPC call from its headers to its status, and the dispatch to its service, for protobuf and JSON alike.
 //! - `services`: the calls themselves. A service checks a request, asks the store, and builds the response.
@@ -30,7 +30,6 @@ mod methods;
 mod metrics;
 mod options;
 mod origins;
-mod peer_names;
 mod queue_keys;
 mod selection;
 mod serve;
@@ -48,12 +47,12 @@ mod web;
 
 pub use connection_limits::ConnectionLimits;
 pub use convert::{delete_range_request, put_request, txn_request};
+pub use identity::peer_objection;
 pub use kontiki_rpc_server::{Limits, ListenSocket, Listener, raise_open_files_limit};
 pub use memory::TENANT_REQUEST_MEMORY_DEFAULT;
 pub use methods::calls;
 pub use metrics::registry::{MetricFamily, MetricKind, metric_families};
 pub use options::{Console, Feature, ServerOptions, Versions};
-pub use peer_names::PeerNames;
 pub use serve::{IdentityOptions, ServeError, TenantOptions, serve, serve_with_tenant_ports, serve_with_tenants};
 pub use services::snapshot::{BACKUP_BRANCH_HEADER, HISTORY_HEADER, TENANTS_HEADER};
 pub use tenant_names::is_tenant_certificate;

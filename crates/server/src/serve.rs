@@ -16,7 +16,6 @@ use crate::memory::{Budgets, TENANT_REQUEST_MEMORY_DEFAULT};
 use crate::metrics::Metrics;
 use crate::options::ServerOptions;
 use crate::origins::Origins;
-use crate::peer_names::PeerNames;
 use crate::shared::{ENVELOPE_BYTES, Server, Settings};
 use crate::tenant_connections::TenantConnections;
 use crate::tenant_ports::Ports;
@@ -85,8 +84,8 @@ pub struct IdentityOptions {
     pub administrators: BTreeSet<String>,
     /// Reject requests for the data of the default tenant.
     pub requires_tenant: bool,
-    /// The check on the peer port, which learns the bindings from the server.
-    pub peer_names: Arc<PeerNames>,
+    /// The common names that the peer port is limited to. They cannot be bound to a tenant.
+    pub peer_names: BTreeSet<String>,
 }
 
 /// As [`serve`], with the options for tenants.
@@ -113,14 +112,11 @@ fn begin(store: Store, mut options: ServerOptions, tenants: TenantOptions) -> Re
     let mut serving = Serving::default();
     let metrics = Metrics::new(options.extensive_metrics, serving.counters());
     let IdentityOptions { administrators, requires_tenant, peer_names } = tenants.identity;
-    if let Some(tenants) = store.tenants() {
-        if !administrators.is_empty() {
-            tenants.set_strict();
-        }
-        serving.run(Box::pin(async move { peer_names.follow(&tenants.until_running().await) }));
+    if let Some(tenants) = store.tenants().filter(|_| !administrators.is_empty()) {
+        tenants.set_strict();
     }
     let budgets = Budgets::new(tenants.request_memory_bytes, options.request_bytes_max + ENVELOPE_BYTES);
-    let settings = Settings { budgets, administrators, requires_tenant, ..settings(&options) };
+    let settings = Settings { budgets, administrators, peer_names, requires_tenant, ..settings(&options) };
     let server = Arc::new(Server::new(store, settings, metrics, serving.stopping()));
     let clients = if options.http_listeners.is_empty() { ListenerKind::Clients } else { ListenerKind::Grpc };
     let connections = TenantConnections::new(tenants.connections_max);
@@ -175,6 +171,7 @@ pub(crate) fn settings(options: &ServerOptions) -> Settings {
         traces: options.traces.clone(),
         budgets: Budgets::new(TENANT_REQUEST_MEMORY_DEFAULT, options.request_bytes_max + ENVELOPE_BYTES),
         administrators: BTreeSet::new(),
+        peer_names: BTreeSet::new(),
         requires_tenant: false,
     }
 }

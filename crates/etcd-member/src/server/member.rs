@@ -43,7 +43,7 @@ impl Member {
     /// Opens the data and starts the server. A leader may not be known yet.
     pub async fn start(config: &ServerConfig, ports: Ports) -> Result<Member, MemberError> {
         let traces = config.traces.as_ref().map(Collected::start).transpose()?.map(Arc::new);
-        let Ports { client, http, metrics, peer, peer_names, peer_failure, connector } = ports;
+        let Ports { client, http, metrics, peer, peer_failure, connector } = ports;
         let options = Options { peer_connector: connector, ..store_options(config, peer) };
         let store = Store::start_from(options, config.local_address).await?;
         if let Some(error) = peer_failure {
@@ -78,7 +78,7 @@ impl Member {
         let identity = IdentityOptions {
             administrators: config.identity.administrators.clone(),
             requires_tenant: config.identity.requires_tenant,
-            peer_names,
+            peer_names: config.peer_tls.allowed_cn.iter().cloned().collect(),
         };
         let tenants = TenantOptions {
             ports: config.tenants.ports.clone(),

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use kontiki_cli::url::{Opened, Url};
-use kontiki_server::{ListenSocket, Listener, PeerNames};
+use kontiki_server::{ListenSocket, Listener, peer_objection};
 use kontiki_store::PeerListener;
 use kontiki_tls::{Acceptor, Connector, Role, TlsError, TlsFiles};
 
@@ -22,8 +22,6 @@ pub struct Ports {
     pub metrics: Vec<Listener>,
     /// For other members.
     pub peer: Vec<PeerListener>,
-    /// Keeps the certificates of tenants from those ports.
-    pub peer_names: Arc<PeerNames>,
     /// Why a Unix socket for other members could not be opened. A member that is alone runs without it.
     pub peer_failure: Option<ConfigError>,
     /// Opens connections to members with `https` URLs.
@@ -36,9 +34,6 @@ impl Ports {
         let client_tls = with_own_certificate(config, Role::Client)?;
         let peer_tls = with_own_certificate(config, Role::Peer)?;
         let mut peer_failure = None;
-        let own_files = [&peer_tls.cert_file, &peer_tls.client_cert_file].into_iter().flatten();
-        let own_names = own_files.filter_map(|file| kontiki_tls::common_name_in(file));
-        let peer_names = Arc::new(PeerNames::new(own_names.chain(peer_tls.allowed_cn.iter().cloned()).collect()));
         Ok(Ports {
             client: listeners("listen-client-urls", &config.listen_client, || {
                 Acceptor::new(Role::Client, client_tls.clone())
@@ -49,8 +44,7 @@ impl Ports {
             metrics: listeners("listen-metrics-urls", &config.listen_metrics, || {
                 Acceptor::without_http2(Role::Client, client_tls.clone())
             })?,
-            peer: peer_listeners(config, &peer_tls, &peer_names, &mut peer_failure)?,
-            peer_names,
+            peer: peer_listeners(config, &peer_tls, &mut peer_failure)?,
             peer_failure,
             connector: connector(config, &peer_tls)?,
         })
@@ -121,13 +115,10 @@ fn listeners(
 fn peer_listeners(
     config: &ServerConfig,
     tls: &TlsFiles,
-    names: &Arc<PeerNames>,
     failure: &mut Option<ConfigError>,
 ) -> Result<Vec<PeerListener>, ConfigError> {
-    let acceptor = shared(&config.listen_peer, || {
-        let names = Arc::clone(names);
-        Ok(Acceptor::new(Role::Peer, tls.clone())?.rejecting(move |name| names.objection(name)))
-    })?;
+    let acceptor =
+        shared(&config.listen_peer, || Ok(Acceptor::new(Role::Peer, tls.clone())?.rejecting(peer_objection)))?;
     // Once there is data, only the data knows whether there are other members.
     let may_be_alone = config.has_data() || config.initial_cluster.len() == 1 && config.discovery.is_none();
     let mut listeners = Vec::new();

@@ -75,6 +75,16 @@ impl SavedCluster {
         Ok(Some(SavedCluster { name: directory.name, time: file.time, settings: directory.read(&file)? }))
     }
 
+    /// The last settings that the same cluster lineage has saved.
+    pub fn newest(&self, destination: &Arc<dyn Destination>) -> Result<SavedCluster, RestoreError> {
+        let directory = SettingsDirectory::all(destination)?.into_iter().find(|directory| directory.name == self.name);
+        let newest = directory.map(|directory| SavedCluster::read(&directory, u64::MAX)).transpose()?;
+        newest.flatten().ok_or_else(|| RestoreError::NoSettings {
+            destination: destination.show(""),
+            which: format!(" of cluster {}", self.name),
+        })
+    }
+
     /// The cluster that `chosen` names, or else the only one besides the lineage `own`, into which tenants are restored.
     pub fn choose(
         destination: &Arc<dyn Destination>,

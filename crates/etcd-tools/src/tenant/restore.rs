@@ -22,8 +22,8 @@ use tokio::runtime::Runtime;
 
 use super::backups;
 use crate::restore_target::target_of;
-use crate::tenants::Admin;
 use crate::tenants::upload::Restore;
+use crate::tenants::{Admin, show};
 
 // What to restore, and how.
 #[derive(Args, Debug)]
@@ -185,6 +185,7 @@ pub fn run(
         None => {}
     }
     restore.settings.iter().for_each(|settings| backups::warn_of_missing_settings(settings, &restored.tenant));
+    show::warn_of_lenient_members(&restored.tenant);
     Ok(restored.tenant)
 }
 

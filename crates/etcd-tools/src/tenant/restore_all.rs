@@ -3,7 +3,7 @@
 //! The command keeps no state. A tenant is served together with its settings or not at all, and keeps the lineage of
 //! its ID, so a repeated command recognizes the tenants that are done.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kontiki_backups::destination::Destination;
@@ -13,7 +13,7 @@ use kontiki_cli::output::print_text;
 use kontiki_etcd_recovery::plan::Target;
 use kontiki_etcd_recovery::tenants::restore::{RestoreError, RestorePoint, SavedCluster};
 use kontiki_etcd_recovery::tenants::settings::{SavedSettings, SavedTenant};
-use kontiki_store::tenants::{RestoredSettings, lineage};
+use kontiki_store::tenants::{Identities, RestoredSettings, lineage};
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
@@ -46,8 +46,8 @@ struct Restorer<'r> {
     saved: &'r SavedSettings,
     /// By name, when the command began.
     present: BTreeMap<String, Vec<Present>>,
-    /// Whether the cluster has received the certificate records of the names that are no longer in use.
-    has_former_names: bool,
+    /// Whether the cluster has received all bindings and name histories.
+    has_identities: bool,
 }
 
 /// Restores every tenant that it can, and fails if any is left.
@@ -76,7 +76,7 @@ pub fn run(runtime: &Runtime, admin: &Admin, flags: &RestoreFlags, as_json: bool
 
     let present = present(&list);
     let mut restorer =
-        Restorer { runtime, admin, flags, destination, target, saved: &saved, present, has_former_names: false };
+        Restorer { runtime, admin, flags, destination, target, saved: &saved, present, has_identities: false };
     let mut tenants: Vec<&SavedTenant> = saved.served().filter(|it| !flags.except.contains(&it.name)).collect();
     tenants.sort_by_key(|tenant| &tenant.name);
     let mut restored = Vec::new();
@@ -155,7 +155,37 @@ fn saved_settings(
         cluster.name,
         time::show(cluster.time)
     );
-    Ok(cluster.settings)
+    if until.is_none() {
+        return Ok(cluster.settings);
+    }
+    // Going back in time must not revive a revoked certificate, or give a later customer an earlier customer's data.
+    let identities = cluster.newest(destination).map_err(Failure::caused_by)?.settings.identities;
+    for tenant in cluster.settings.served().filter(|tenant| !flags.except.contains(&tenant.name)) {
+        warn_of_later_changes(tenant, &cluster.settings.identities, &identities);
+    }
+    Ok(SavedSettings { identities, ..cluster.settings })
+}
+
+/// Names the certificates that a tenant had at the time to which it is restored, and does not get back.
+fn warn_of_later_changes(tenant: &SavedTenant, then: &Identities, newest: &Identities) {
+    let name = &tenant.name;
+    let own = lineage(tenant.id);
+    for common_name in then.bound_to(name, own).difference(&newest.bound_to(name, own)) {
+        let change = match newest.other_tenant_of(common_name, own) {
+            Some(other) => format!("bound to another tenant, named {other},"),
+            None => "unbound".to_owned(),
+        };
+        eprintln!(
+            "WARNING: the common name {common_name:?} is not bound to tenant {name}, because it was {change} after \
+             --time. To bind it again, use `kontiki tenant set {name} --bind`"
+        );
+    }
+    if newest.is_reused(name, own) {
+        eprintln!(
+            "WARNING: another tenant took the name {name} after --time. That tenant is not restored, and in strict \
+             identity mode its certificates are rejected"
+        );
+    }
 }
 
 /// The tenants in the response to `GET /tenants`, without those whose restore was interrupted.
@@ -186,7 +216,10 @@ impl Restorer<'_> {
         let restore =
             Restore { bump_revision: self.flags.bump_revision, settings: Some(settings.clone()), ..Restore::default() };
         let restored = backups::restore(self.runtime, self.admin, &tenant.name, &point, &restore)?;
-        self.has_former_names = true;
+        if !self.has_identities {
+            show::warn_of_lenient_members(&restored.tenant);
+        }
+        self.has_identities = true;
         for warning in restored.replayed.iter().flat_map(|text| text.lines()).filter(|it| it.starts_with("WARNING")) {
             eprintln!("{}: {warning}", tenant.name);
         }
@@ -202,11 +235,11 @@ impl Restorer<'_> {
         if self.flags.without_ports {
             settings.ports.clear();
         }
-        if !self.has_former_names {
-            // The certificates of deleted tenants must stay revoked, also for later tenants with their names.
-            let served: BTreeSet<&str> = self.saved.served().map(|it| it.name.as_str()).collect();
-            let is_unused = |name: &str| !served.contains(name) && !self.present.contains_key(name);
-            settings.identities = self.saved.identities.of_tenants(|name| name == tenant.name || is_unused(name));
+        if !self.has_identities {
+            // The first tenant brings the records of all others, including deleted tenants, whose certificates must
+            // stay revoked. A tenant that this cluster already has keeps the certificates for its name.
+            let is_wanted = |name: &str| name == tenant.name || !self.present.contains_key(name);
+            settings.identities = self.saved.identities.with_histories_of(is_wanted);
         }
         settings
     }

@@ -144,7 +144,12 @@ pub fn whole(tenant: &Value) -> String {
 /// The lines about certificates, if the tenant has bindings or rejects old certificates.
 fn certificates(tenant: &Value) -> String {
     let mut out = String::new();
-    let names = joined(&tenant["certificate_names"]);
+    let describe = |(name, since_ms): (&String, &Value)| match number(since_ms) {
+        0 => name.clone(),
+        since_ms => format!("{name} (if issued after {})", time::show(since_ms)),
+    };
+    let names = tenant["certificate_names_since_ms"].as_object().into_iter().flatten();
+    let names = names.map(describe).collect::<Vec<_>>().join(", ");
     if !names.is_empty() {
         let _ = writeln!(out, "{:<18} {names}", "bound names");
     }
@@ -199,6 +204,18 @@ pub fn warn_of_quota(tenant: &Value) {
         eprintln!(
             "WARNING: the tenant holds {size} of data, and rejects writes above its quota of {quota}. Raise the \
              quota with `kontiki tenant set {name} --quota SIZE`"
+        );
+    }
+}
+
+/// After a request that has added bindings, names the members that do not enforce them.
+pub fn warn_of_lenient_members(tenant: &Value) {
+    let lenient = joined(&tenant["members_without_strict_identity"]);
+    if !lenient.is_empty() {
+        eprintln!(
+            "WARNING: certificate bindings require strict identity mode, which is off on {lenient}. A bound \
+             certificate can act as an administrator there, and access every tenant. Start every member with \
+             --admin-cert-cn"
         );
     }
 }

@@ -30,6 +30,15 @@ impl Authority {
         Authority { issuer: Issuer::new(parameters, key), pem }
     }
 
+    /// An intermediate CA that this one has issued.
+    #[allow(dead_code, reason = "the tests of kontiki-embed include this file too")]
+    pub fn intermediate(&self, name: &str) -> Authority {
+        let (mut parameters, key) = parameters(name, &[]);
+        parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        let pem = pem("CERTIFICATE", parameters.signed_by(&key, &self.issuer).unwrap().der());
+        Authority { issuer: Issuer::new(parameters, key), pem }
+    }
+
     /// Writes `own.crt` and `own.key` for one address.
     pub fn issue(&self, host: &str, dir: &Path) {
         self.issue_as(host, host, &dir.join("own"));

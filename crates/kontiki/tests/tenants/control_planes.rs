@@ -142,6 +142,8 @@ async fn kamaji_creates_migrates_and_deletes_a_control_plane() {
     assert_eq!(get(&api_server, "key").await.unwrap_err().code(), Code::PermissionDenied);
     site.told(&format!("tenant set shop --unbind {UID}"));
     site.told(&format!("tenant set target --bind {UID}"));
+    assert_eq!(get(&api_server, "key").await.unwrap_err().code(), Code::PermissionDenied);
+    site.told(&format!("tenant set target --bind {UID} --certificates-since any"));
     assert_eq!(list(&api_server, below(&prefix)).await.unwrap(), objects);
 
     let mut auth = AuthClient::new(target.clone());

@@ -10,19 +10,20 @@ use tonic::{Code, Streaming};
 
 use super::secured::{STRICT, Secured};
 use super::{get, put};
+use crate::guarantees::authority::Authority;
 use crate::support::{PATIENCE, free_ports, http_get, refused, run, until, wait_for};
 
 const UID: &str = "7c9e6679-7425-40de-944b-e07fc1f90ae7";
-const OWNER: &str = "ctl get owner --print-value-only";
+pub const OWNER: &str = "ctl get owner --print-value-only";
 
 /// Creates a tenant that has its name in the key `owner`.
-fn create(secured: &Secured, name: &str, flags: &str) {
+pub fn create(secured: &Secured, name: &str, flags: &str) {
     secured.site.told(format!("tenant create {name} {flags}").trim());
     secured.site.insists(&format!("ctl --tenant {name} put owner {name}"));
 }
 
 /// What a successful command prints on standard error.
-fn warnings(secured: &Secured, line: &str) -> String {
+pub fn warnings(secured: &Secured, line: &str) -> String {
     let (status, _, error) = run(secured.site.cluster.directory(), &secured.site.words(line));
     assert!(status.success(), "{line}: {error}");
     error
@@ -141,7 +142,7 @@ async fn certificates_stay_with_their_tenant_when_its_name_is_reused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_strict_mode_the_tools_warn_and_bindings_still_confine() {
+async fn without_strict_mode_the_tools_warn_and_names_cannot_be_bound() {
     let mut secured = Secured::prepare(3, &[]);
     secured.site.cluster.add_flag(1, STRICT.to_owned());
     secured.start_all();
@@ -157,18 +158,21 @@ async fn without_strict_mode_the_tools_warn_and_bindings_still_confine() {
     assert!(report.contains("tenants-not-isolated"), "{report}");
 
     secured.site.told("tenant delete shop");
-    assert!(warnings(&secured, &format!("tenant create shop --bind {UID}")).contains("an earlier tenant had the same"));
+    secured.site.refuses(&format!("tenant create shop --bind {UID}"), "does not run in strict identity mode");
+    assert!(warnings(&secured, "tenant create shop").contains("an earlier tenant had the same"));
     secured.site.insists("ctl --tenant shop put owner shop");
     assert_eq!(secured.told("shop", OWNER), "shop");
     secured.site.told("tenant set shop --certificates-since now");
     secured.refuses("shop", OWNER, "has been revoked");
 
-    // A restarting member must not take the bound certificate for one of the default tenant.
-    let channel = secured.channel("plane", &secured.url(0)).await;
-    secured.site.cluster.kill(0);
-    secured.site.cluster.spawn(0);
-    let first_answer = wait_for(async || get(&channel, "owner").await.map_err(|status| status.to_string())).await;
-    assert_eq!(first_answer.unwrap(), "shop");
+    // During the switch to strict mode, names are bound at a member that has it.
+    let at_strict = format!("--endpoints={}", secured.url(1));
+    let at_lenient = std::mem::replace(&mut secured.site.flags[0], at_strict);
+    let warned = warnings(&secured, &format!("tenant set shop --bind {UID}"));
+    assert!(warned.contains("bindings require strict identity mode") && warned.contains("m0"), "{warned}");
+    secured.site.flags[0] = at_lenient;
+    assert!(secured.site.told("tenant show shop").contains(UID));
+    assert_eq!(secured.told("plane", OWNER), "shop");
     secured.site.insists(&format!("tenant set shop --unbind {UID}"));
     secured.refuses("plane", OWNER, "has been unbound");
 }
@@ -217,10 +221,45 @@ async fn the_peer_port_rejects_the_certificates_of_tenants() {
     };
     assert!(is_accepted("plane").await);
     assert!(!is_accepted("shop").await);
-    // Binding the member's own name is a mistake, which must not partition the cluster.
-    secured.site.told(&format!("tenant create shop --bind {UID} --bind member"));
-    assert!(!is_accepted("plane").await);
-    assert!(is_accepted("member").await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_binding_never_locks_a_member_out_of_the_peer_port() {
+    let mut secured = Secured::prepare(1, &[STRICT, "--peer-cert-allowed-cn=member"]);
+    share_ca_with_peers(&mut secured);
+    secured.start_all();
+    secured.site.refuses("tenant create shop --bind member", "is listed in --peer-cert-allowed-cn");
+
+    let mut secured = Secured::prepare(1, &[STRICT, "--peer-cert-allowed-hostname=127.0.0.1"]);
+    let url = share_ca_with_peers(&mut secured);
+    secured.start_all();
+    secured.issue("m1", "m1");
+    secured.site.told("tenant create shop --bind m1");
+    let connector = Connector::for_command_line(secured.connector_files("m1")).unwrap();
+    assert!(kontiki_transport::ask(&url, Some(&connector), PATIENCE).await.is_ok());
+}
+
+#[test]
+fn strict_mode_refuses_a_client_ca_below_the_peer_ca() {
+    let mut secured = Secured::prepare(1, &[STRICT]);
+    share_ca_with_peers(&mut secured);
+    let root = Authority::new("root");
+    let middle = root.intermediate("middle");
+    let lowest = middle.intermediate("lowest");
+    std::fs::write(secured.file("peers.crt"), &root.pem).unwrap();
+    let peer_ca = format!("--peer-trusted-ca-file={}", secured.file("peers.crt"));
+    let cluster = &secured.site.cluster;
+    let words: Vec<&str> = cluster.arguments(0).iter().chain([&peer_ca]).map(String::as_str).collect();
+    let check = |client_ca: &str| {
+        std::fs::write(secured.file("ca.crt"), client_ca).unwrap();
+        run(cluster.directory(), &[&words[..], &["--check-config"]].concat())
+    };
+    for client_ca in [middle.pem.clone(), format!("{}{}", lowest.pem, middle.pem)] {
+        let (status, _, error) = check(&client_ca);
+        assert!(!status.success() && error.contains("is trusted for both clients and peers"), "{error}");
+    }
+    let (status, _, error) = check(&Authority::new("root").pem);
+    assert!(status.success(), "an unrelated CA may have the same name: {error}");
 }
 
 #[test]

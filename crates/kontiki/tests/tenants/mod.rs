@@ -1,5 +1,6 @@
 //! Tenants in real members. The guarantees are tried inside one in `guarantees`.
 
+mod bindings;
 mod connections;
 mod control_planes;
 mod copies;

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::Site;
 use crate::support::{run, told, until};
 
-const OFTEN: &str = "--backup-changes-interval=200ms";
+pub const OFTEN: &str = "--backup-changes-interval=200ms";
 
 /// All files below a directory, in order.
 fn files(directory: &Path) -> Vec<PathBuf> {
@@ -20,7 +20,7 @@ fn files(directory: &Path) -> Vec<PathBuf> {
 }
 
 /// Waits until the tenant can be restored to its current revision.
-fn until_saved(site: &Site, destination: &Path, tenant: &str) {
+pub fn until_saved(site: &Site, destination: &Path, tenant: &str) {
     let revision = site.json(&format!("ctl --tenant {tenant} get key"))["header"]["revision"].clone();
     let from = format!("--from={}/tenants/{tenant}", destination.display());
     until("the tenant's last revision is saved", || {
@@ -32,7 +32,7 @@ fn until_saved(site: &Site, destination: &Path, tenant: &str) {
 }
 
 /// Waits until the newest saved settings meet a condition.
-fn until_settings(destination: &Path, are_saved: impl Fn(&Value) -> bool) {
+pub fn until_settings(destination: &Path, are_saved: impl Fn(&Value) -> bool) {
     until("the settings are saved", || {
         let newest = files(&destination.join("tenant-settings")).pop();
         let text = newest.and_then(|file| std::fs::read_to_string(file).ok()).unwrap_or_default();
@@ -127,8 +127,8 @@ async fn one_command_restores_the_tenants_of_a_lost_cluster_with_their_settings(
     let directory = tempfile::tempdir().unwrap();
     let from = directory.path().display();
     let mut site = Site::start(1, &[&format!("--backup-to={from}"), OFTEN]).await;
-    site.told("tenant create gone --port --bind former");
-    site.told("tenant create zoo --port --quota 8GiB --bind keeper");
+    site.told("tenant create gone --port");
+    site.told("tenant create zoo --port --quota 8GiB");
     site.told("tenant create events --port --admit zoo");
     for name in ["gone", "zoo", "events"] {
         site.told(&format!("ctl --tenant {name} put key {name}"));
@@ -138,7 +138,7 @@ async fn one_command_restores_the_tenants_of_a_lost_cluster_with_their_settings(
     site.told("tenant set zoo --admit events --requests-per-second 50");
     until_settings(directory.path(), |settings| saved(settings, "zoo")["limits"]["requests_per_second"] == 50);
     let settings = |site: &Site| {
-        let fields = ["port", "limits", "admits", "certificate_names", "certificates_since_ms"];
+        let fields = ["port", "limits", "admits"];
         ["zoo", "events"]
             .map(|name| site.json(&format!("tenant show {name}")))
             .map(|it| fields.map(|key| it[key].clone()))
@@ -164,7 +164,6 @@ async fn one_command_restores_the_tenants_of_a_lost_cluster_with_their_settings(
     assert!(lost_files.iter().all(|file| file.exists()));
 
     assert!(warnings(&site, &format!("tenant restore gone --from {from}")).contains("tenant gone was deleted at"));
-    assert_eq!(site.json("tenant show gone")["certificate_names"], json!(["former"]));
 
     // Another cluster must choose between the two, has other ports, and has its own customer named zoo.
     let other = Site::start(1, &[]).await;

@@ -113,6 +113,8 @@ pub(crate) struct Settings {
     pub(crate) budgets: Budgets,
     /// The common names of the administrators. If there are any, the member runs in strict identity mode.
     pub(crate) administrators: BTreeSet<String>,
+    /// The common names that the peer port is limited to.
+    pub(crate) peer_names: BTreeSet<String>,
     /// Reject requests for the data of the default tenant.
     pub(crate) requires_tenant: bool,
 }

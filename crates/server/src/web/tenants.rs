@@ -139,17 +139,19 @@ async fn answer(server: &Arc<Server>, request: Request<Body>) -> Result<Value, S
     let caller = head.extensions.get::<CommonName>();
     let creates = head.method == Method::PUT && path.len() == 1;
     let is_reused = creates && host.as_ref().is_some_and(|host| host.has_name_history(path[0]));
+    let mut binds = false;
     let (host, record) = match (&head.method, &path[..]) {
         (&Method::GET, []) => return list(server, host.as_deref()).await,
         (&Method::GET, [name]) => (existing(name)?, Ok(find(&*existing(name)?, name).await?)),
         (&Method::PUT, [name]) => {
-            let change = certificates::checked(server, caller, read::<Change>(body).await?)?;
+            let change = certificates::checked(server, read::<Change>(body).await?)?;
             let host = founded(name).await?;
             (Arc::clone(&host), host.create(name, &change).await)
         }
         (&Method::PATCH, [name]) => {
             let host = existing(name)?;
-            let change = certificates::checked(server, caller, read(body).await?)?;
+            let change = certificates::checked(server, read(body).await?)?;
+            binds = certificates::bound_by(&change).next().is_some();
             (Arc::clone(&host), host.set(name, &change).await)
         }
         (&Method::DELETE, [name]) => (existing(name)?, existing(name)?.delete(name, query.keep(), query.which()).await),
@@ -169,6 +171,7 @@ async fn answer(server: &Arc<Server>, request: Request<Body>) -> Result<Value, S
                 allows_other_tenant: query.allow_other_tenant,
                 settings: settings.map_err(|error| Status::invalid_argument(format!("invalid settings: {error}")))?,
             };
+            binds = terms.settings.as_ref().is_some_and(|settings| settings.identities.has_bindings());
             (Arc::clone(&host), host.restore(name, upload.0.clone(), terms, replace).await)
         }
         (method, _) => return Err(Status::not_found(format!("no such endpoint: {method} {}", head.uri.path()))),
@@ -177,11 +180,13 @@ async fn answer(server: &Arc<Server>, request: Request<Body>) -> Result<Value, S
     if head.method != Method::GET {
         let request = format!("{} {}", head.method, head.uri.path());
         tracing::info!(tenant = record.name, request, "changed a tenant");
-        certificates::until_new_ones_are_accepted(&host, &record).await;
+        certificates::until_next_second(&host, &record).await;
     }
     let mut shown = show_with_access(server, &host, &record, caller.is_some());
     if creates {
         shown["name_reused"] = is_reused.into();
+    }
+    if creates || binds {
         shown["members_without_strict_identity"] = health::lenient_members(server).await.into();
     }
     if head.method == Method::GET {
@@ -266,7 +271,9 @@ fn show_with_access(server: &Server, host: &Host, record: &Record, certificates_
     let mut shown = show(host, record, &members);
     shown["endpoints"] = endpoints(host, record, &members);
     shown["certificate"] = format!("{CERTIFICATE_PREFIX}{}", record.name).into();
-    shown["certificate_names"] = json!(host.certificate_names(record));
+    let names = host.certificate_names(record);
+    shown["certificate_names"] = names.keys().map(String::as_str).collect();
+    shown["certificate_names_since_ms"] = json!(names);
     shown["certificates_since_ms"] = host.certificates_since_ms(&record.name).into();
     shown["default_has_auth"] = server.store.auth_enabled().into();
     shown["backup_tokens"] = json!(host.backup_tokens(record.id));

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering::Relaxed;
 
-use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::error::TenantError;
@@ -24,8 +23,13 @@ const IMPORT_BATCH: usize = 500;
 pub enum Bound {
     /// It has never been bound.
     Never,
-    /// It belongs to the tenant that is served under this name.
-    To(String),
+    /// It belongs to a tenant that is served.
+    To {
+        /// The tenant's name.
+        tenant: String,
+        /// Certificates that are valid from an earlier time are rejected.
+        since_ms: u64,
+    },
     /// Its binding was removed, or its tenant is deleted.
     Formerly,
 }
@@ -39,10 +43,28 @@ pub struct Identities {
 }
 
 impl Identities {
-    /// The keys and values in the directory.
+    /// Whether any common name is or was bound.
     #[must_use]
-    pub fn rows(&self) -> Vec<(Bytes, Bytes)> {
-        self.entries().into_iter().map(|(key, value)| (key.bytes(), value.to_string().into())).collect()
+    pub fn has_bindings(&self) -> bool {
+        !self.bindings.is_empty()
+    }
+
+    /// All bindings, and the histories of the tenant names that meet a condition.
+    #[must_use]
+    pub fn with_histories_of(&self, is_wanted: impl Fn(&str) -> bool) -> Identities {
+        Identities { bindings: self.bindings.clone(), ..self.of_tenants(is_wanted) }
+    }
+
+    /// The name of the tenant to which a common name was bound last, unless that tenant has this lineage.
+    #[must_use]
+    pub fn other_tenant_of(&self, common_name: &str, lineage: u64) -> Option<&str> {
+        self.bindings.get(common_name).filter(|binding| binding.lineage != lineage).map(|binding| &*binding.tenant)
+    }
+
+    /// Whether a tenant with another lineage had this name last.
+    #[must_use]
+    pub fn is_reused(&self, tenant: &str, lineage: u64) -> bool {
+        self.name_histories.get(tenant).is_some_and(|history| history.holder() != Some(lineage))
     }
 
     /// The records that concern the tenants whose names meet a condition.
@@ -73,7 +95,9 @@ impl Identities {
 fn bound(catalog: &Catalog, common_name: &str) -> Bound {
     let Some((binding, _)) = catalog.bindings.get(common_name) else { return Bound::Never };
     match catalog.named(&binding.tenant) {
-        Some((record, _)) if binds_to(binding, record) => Bound::To(record.name.clone()),
+        Some((record, _)) if binds_to(binding, record) => {
+            Bound::To { tenant: record.name.clone(), since_ms: binding.since_ms }
+        }
         Some(_) | None => Bound::Formerly,
     }
 }
@@ -96,13 +120,16 @@ fn check_common_name(name: &str) -> Result<(), TenantError> {
     )))
 }
 
-impl Plan {
-    fn write_binding(&mut self, catalog: &Catalog, name: &str, record: &Record, is_revoked: bool) {
-        let key = Key::Certificate(name.to_owned());
-        self.expect(&key, catalog.bindings.get(name).map_or(0, |(_, revision)| *revision));
-        self.put(&key, &Binding { tenant: record.name.clone(), lineage: lineage(record.id), is_revoked });
+/// The history of a name whose tenant was deleted by release 0.1.2, which records none.
+fn unrecorded_history(record: &Record) -> NameHistory {
+    let mut history = NameHistory::beginning(lineage(record.id), 0);
+    if let State::Deleted { since_ms, .. } = record.state {
+        history.vacate(since_ms);
     }
+    history
+}
 
+impl Plan {
     /// Writes a name's history, unless the directory has it already. Returns whether it differs.
     fn write_history(&mut self, catalog: &Catalog, name: &str, history: &NameHistory) -> bool {
         let key = Key::NameHistory(name.to_owned());
@@ -129,30 +156,58 @@ impl Plan {
         }
     }
 
-    /// Replaces the common names that are bound to a tenant. Returns whether it removes any.
-    fn bind_names(
+    /// Changes the bindings of a tenant. Returns whether that takes access away from any certificate.
+    fn change_bindings(
         &mut self,
         catalog: &Catalog,
         record: &Record,
-        wanted: &BTreeSet<String>,
+        change: &CertificateChange<'_>,
+        now_ms: u64,
     ) -> Result<bool, TenantError> {
+        if change.keeps_names() && change.since_ms.is_none() {
+            return Ok(false);
+        }
+        let wanted = change.wanted_names(catalog, record)?;
         if wanted.len() > NAMES_MAX {
             return Err(TenantError::Invalid(format!("at most {NAMES_MAX} common names can be bound to a tenant")));
         }
-        let current = names_of(catalog, record);
-        for name in wanted.difference(&current) {
+        for name in wanted.difference(&names_of(catalog, record)) {
             check_common_name(name)?;
-            if let Bound::To(other) = bound(catalog, name) {
+            if let Bound::To { tenant: other, .. } = bound(catalog, name) {
                 return Err(TenantError::Invalid(format!(
                     "the common name {name:?} is already bound to tenant {other:?}: unbind it from that tenant first"
                 )));
             }
-            self.write_binding(catalog, name, record, false);
         }
-        for name in current.difference(wanted) {
-            self.write_binding(catalog, name, record, true);
+        // Unbound names get the new time too, so that binding one again does not revive revoked certificates.
+        let is_own = |binding: &Binding| binding.tenant == record.name && binding.lineage == lineage(record.id);
+        let own = catalog.bindings.iter().filter(|(_, (binding, _))| is_own(binding)).map(|(name, _)| name);
+        let affected: BTreeSet<&String> = own.chain(&wanted).collect();
+        let mut revokes = false;
+        for name in affected {
+            let known = catalog.bindings.get(name);
+            let before = known.map(|(binding, _)| binding);
+            let default_since_ms = match before {
+                None => 0,
+                Some(before) if before.lineage == lineage(record.id) => before.since_ms,
+                // The certificates that exist belong to another customer.
+                Some(before) => now_ms.max(before.since_ms),
+            };
+            let binding = Binding {
+                tenant: record.name.clone(),
+                lineage: lineage(record.id),
+                is_revoked: !wanted.contains(name),
+                since_ms: change.since_ms.unwrap_or(default_since_ms),
+            };
+            let key = Key::Certificate(name.clone());
+            self.expect(&key, known.map_or(0, |(_, revision)| *revision));
+            if before != Some(&binding) {
+                self.put(&key, &binding);
+            }
+            let in_use = before.filter(|before| binds_to(before, record));
+            revokes |= in_use.is_some_and(|before| binding.is_revoked || binding.since_ms > before.since_ms);
         }
-        Ok(!current.is_subset(wanted))
+        Ok(revokes)
     }
 
     /// Changes which certificates belong to a tenant. The caller must write the tenant's record.
@@ -161,11 +216,9 @@ impl Plan {
         catalog: &Catalog,
         record: &Record,
         change: &CertificateChange<'_>,
+        now_ms: u64,
     ) -> Result<(), TenantError> {
-        let mut revokes = false;
-        if let Some(wanted) = change.wanted_names(catalog, record)? {
-            revokes |= self.bind_names(catalog, record, &wanted)?;
-        }
+        let mut revokes = self.change_bindings(catalog, record, change, now_ms)?;
         if let Some(since_ms) = change.since_ms {
             let history = NameHistory::beginning(lineage(record.id), since_ms);
             revokes |= self.write_history(catalog, &record.name, &history) && since_ms > 0;
@@ -177,12 +230,29 @@ impl Plan {
     }
 
     /// Records who had a name that becomes free. The record outlives the tenant's data, as its certificates do.
-    pub(super) fn release_name(&mut self, catalog: &Catalog, record: &Record) {
+    pub(super) fn release_name(&mut self, catalog: &Catalog, record: &Record, now_ms: u64) {
         let known = catalog.name_histories.get(&record.name).map(|(history, _)| history.clone());
         let mut history = known.unwrap_or_else(|| NameHistory::beginning(lineage(record.id), 0));
         // A member of an earlier release may have reused the name without recording that.
         history.bequeath_to(lineage(record.id));
+        history.vacate(now_ms);
         self.write_history(catalog, &record.name, &history);
+    }
+
+    /// Records the histories that these names lack, before the records of their deleted tenants are purged.
+    pub(super) fn remember_names(&mut self, catalog: &Catalog, names: &BTreeSet<&str>) {
+        let is_needed = |name: &str| {
+            names.contains(name) && !catalog.names.contains_key(name) && !catalog.name_histories.contains_key(name)
+        };
+        let is_deleted = |record: &Record| matches!(record.state, State::Deleted { .. });
+        let mut deleted: Vec<_> =
+            catalog.records.values().filter(|(record, _)| is_deleted(record) && is_needed(&record.name)).collect();
+        deleted.sort_by_key(|(_, revision)| *revision);
+        let last: BTreeMap<_, _> = deleted.into_iter().map(|(record, _)| (&record.name, record)).collect();
+        for (name, record) in last {
+            self.expect(&Key::Name(name.clone()), 0);
+            self.write_history(catalog, name, &unrecorded_history(record));
+        }
     }
 }
 
@@ -199,11 +269,8 @@ impl CertificateChange<'_> {
         self.names.is_none() && self.bind.is_none() && self.unbind.is_none()
     }
 
-    /// The names that are bound after the change. None if the change does not concern them.
-    fn wanted_names(&self, catalog: &Catalog, record: &Record) -> Result<Option<BTreeSet<String>>, TenantError> {
-        if self.keeps_names() {
-            return Ok(None);
-        }
+    /// The names that are bound after the change.
+    fn wanted_names(&self, catalog: &Catalog, record: &Record) -> Result<BTreeSet<String>, TenantError> {
         let mut wanted = self.names.cloned().unwrap_or_else(|| names_of(catalog, record));
         wanted.extend(self.bind.into_iter().flatten().cloned());
         for name in self.unbind.into_iter().flatten() {
@@ -216,7 +283,7 @@ impl CertificateChange<'_> {
                 )));
             }
         }
-        Ok(Some(wanted))
+        Ok(wanted)
     }
 }
 
@@ -227,25 +294,27 @@ impl Host {
         self.is_strict.load(Relaxed)
     }
 
-    /// Whether this member has read the directory since it started. Until then it knows no bindings.
-    #[must_use]
-    pub fn has_catalog(&self) -> bool {
-        *self.revision.borrow() > 0
-    }
-
     /// The tenant of an ordinary common name, as far as this member knows.
     #[must_use]
     pub fn bound(&self, common_name: &str) -> Bound {
         bound(&self.catalog(), common_name)
     }
 
-    /// The common names that are bound to a tenant.
+    /// The common names that are bound to a tenant, each with the time before which its certificates are rejected.
     #[must_use]
-    pub fn certificate_names(&self, record: &Record) -> BTreeSet<String> {
-        names_of(&self.catalog(), record)
+    pub fn certificate_names(&self, record: &Record) -> BTreeMap<String, u64> {
+        let catalog = self.catalog();
+        let own = catalog.bindings.iter().filter(|(_, (binding, _))| binds_to(binding, record));
+        own.map(|(name, (binding, _))| (name.clone(), binding.since_ms)).collect()
     }
 
-    /// The time since which every certificate for `kontiki-tenant:NAME` belongs to the tenant that has the name.
+    /// When the certificates for `kontiki-tenant:NAME` last began to belong to another tenant, or to none.
+    #[must_use]
+    pub fn name_changed_ms(&self, name: &str) -> u64 {
+        self.catalog().name_histories.get(name).map_or(0, |(history, _)| history.changed_ms())
+    }
+
+    /// The time before which no certificate for `kontiki-tenant:NAME` belongs to the tenant that has the name.
     #[must_use]
     pub fn certificates_since_ms(&self, name: &str) -> u64 {
         self.catalog().name_histories.get(name).map_or(0, |(history, _)| history.since_ms())
@@ -309,12 +378,13 @@ impl Host {
                 .values()
                 .filter(|(other, _)| other.name == record.name && !matches!(other.state, State::Restoring { .. }));
             let (last, _) = namesakes.max_by_key(|(_, revision)| *revision)?;
-            Some(NameHistory::beginning(lineage(last.id), 0))
+            Some(unrecorded_history(last))
         };
         let Some(mut history) = known.or_else(of_deleted) else {
             return plan.expect(&Key::NameHistory(record.name.clone()), 0);
         };
-        if self.is_strict() {
+        // A restore into a cluster without strict identity mode must not merge two customers that were kept apart.
+        if self.is_strict() || history.has_former_holder(lineage(record.id)) {
             history.pass_to(lineage(record.id), self.site.environment.clock.time_of_day_ms());
         } else {
             history.bequeath_to(lineage(record.id));
@@ -333,5 +403,49 @@ impl Host {
              start all members"
                 .to_owned(),
         ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use kontiki_kv::RequestOp;
+
+    use super::*;
+    use crate::catalog::Limits;
+
+    #[test]
+    fn a_purge_records_the_name_of_a_tenant_that_an_earlier_release_has_deleted() {
+        let mut catalog = Catalog::default();
+        for (own_lineage, since_ms) in [(8, 100), (7, 200)] {
+            let record = Record {
+                id: own_lineage << 32,
+                name: "shop".to_owned(),
+                created_ms: 0,
+                state: State::Deleted { since_ms, until_ms: 300 },
+                port: None,
+                admits: BTreeSet::new(),
+                admitted_by: Vec::new(),
+                limits: Limits::default(),
+                founders: Vec::new(),
+                is_restored: false,
+                epoch: 0,
+            };
+            catalog.records.insert(record.id, (Arc::new(record), since_ms.cast_signed()));
+        }
+        let writes = |catalog: &Catalog| {
+            let mut plan = Plan::default();
+            plan.remember_names(catalog, &BTreeSet::from(["shop"]));
+            plan.into_request().success
+        };
+        let written = writes(&catalog);
+        let [RequestOp::Put(put)] = &written[..] else { panic!("{written:?}") };
+        assert_eq!(put.key, "name-history/shop");
+        assert_eq!(put.value, r#"[{"lineage":7,"since_ms":0},{"lineage":0,"since_ms":200}]"#);
+
+        // A tenant that has the name must keep its certificates.
+        catalog.names.insert("shop".to_owned(), 9 << 32);
+        assert!(writes(&catalog).is_empty());
     }
 }

@@ -68,7 +68,7 @@ impl Plan {
         &mut self.records
     }
 
-    fn into_request(mut self) -> TxnRequest {
+    pub fn into_request(mut self) -> TxnRequest {
         for record in std::mem::take(&mut self.records) {
             self.put(&Key::Tenant(record.id), &record);
         }

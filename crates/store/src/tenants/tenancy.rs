@@ -126,12 +126,6 @@ impl Tenants {
         }
     }
 
-    /// Whether this member has applied the creation of the tenant directory. The tenants may still be opening.
-    #[must_use]
-    pub fn exist(&self) -> bool {
-        self.store.0.link.founders.borrow().is_some()
-    }
-
     /// The tenants, if they run now.
     #[must_use]
     pub fn running(&self) -> Option<Arc<Host>> {

@@ -44,6 +44,11 @@ pub async fn scan(context: &Context, member: &Connection, time: Duration) -> Res
         let range_end = Bytes::from_static(&[0]);
         let request = RangeRequest { key, range_end, limit, serializable: true, ..RangeRequest::default() };
         let page = match timeout(time_limit, member.kv().range(request)).await {
+            Ok(Err(status)) if status.message().contains("--require-tenant") => {
+                return Err("the default tenant is closed (--require-tenant). To scan a tenant's keys, run `kontiki \
+                            doctor --tenant NAME`"
+                    .to_owned());
+            }
             Ok(page) => page.map_err(|status| member.failure(&status).in_one_line())?.into_inner(),
             Err(_) if scan.read == 0 => return Err(format!("no response within {time_limit:?}")),
             Err(_) => break,

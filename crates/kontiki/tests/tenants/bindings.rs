@@ -1,0 +1,109 @@
+//! Certificates whose names pass from one customer to another, and their fate in restores.
+
+use serde_json::json;
+
+use super::Site;
+use super::identity::{OWNER, create, warnings};
+use super::restores::{OFTEN, until_saved, until_settings};
+use super::secured::{STRICT, Secured};
+use crate::support::run;
+
+#[test]
+fn a_name_that_is_bound_again_does_not_bring_its_old_certificates() {
+    let secured = Secured::start(1, &[STRICT]);
+    let site = &secured.site;
+    secured.issue("first", "apiserver");
+    create(&secured, "shop", "--bind apiserver");
+    site.told("tenant set shop --unbind apiserver");
+    site.told("tenant set shop --bind apiserver");
+    assert_eq!(secured.told("first", OWNER), "shop");
+
+    site.told("tenant delete shop");
+    create(&secured, "shop", "");
+    assert!(site.told("tenant set shop --bind apiserver").contains("apiserver (if issued after"));
+    secured.issue("second", "apiserver");
+    assert_eq!(secured.told("second", OWNER), "shop");
+    secured.refuses("first", OWNER, "was issued before its common name");
+
+    site.told("tenant set shop --certificates-since now");
+    secured.refuses("second", OWNER, "has been revoked");
+    site.told("tenant set shop --unbind apiserver");
+    site.told("tenant set shop --bind apiserver");
+    secured.refuses("second", OWNER, "has been revoked");
+    site.told("tenant set shop --certificates-since any");
+    assert_eq!(secured.told("first", OWNER), "shop");
+
+    let shown = site.json(r"tenant create bank --bind one,two --bind Bank\,Inc");
+    assert_eq!(shown["certificate_names"], json!(["Bank,Inc", "one", "two"]));
+}
+
+#[test]
+fn an_undeleted_tenant_rejects_certificates_from_the_time_when_its_name_was_free() {
+    let secured = Secured::start(1, &[STRICT]);
+    secured.issue("before", "kontiki-tenant:shop");
+    create(&secured, "shop", "");
+    secured.site.told("tenant delete shop");
+    secured.issue("between", "kontiki-tenant:shop");
+    secured.site.told("tenant undelete shop");
+    secured.issue("after", "kontiki-tenant:shop");
+    assert_eq!([secured.told("before", OWNER), secured.told("after", OWNER)], ["shop", "shop"]);
+    secured.refuses("between", OWNER, "issue a new certificate");
+}
+
+#[test]
+fn the_doctor_explains_that_the_default_tenant_is_closed() {
+    let secured = Secured::start(1, &[STRICT, "--require-tenant"]);
+    let (_, report, _) = run(secured.site.cluster.directory(), &secured.site.words("doctor -w json"));
+    assert!(report.contains("the default tenant is closed"), "{report}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_to_an_earlier_time_keeps_later_revocations() {
+    let directory = tempfile::tempdir().unwrap();
+    let from = directory.path().display();
+    let mut secured = Secured::start(1, &[STRICT, &format!("--backup-to={from}"), OFTEN]);
+    for name in ["kept", "unbound", "moved"] {
+        secured.issue(name, name);
+    }
+    secured.issue("first", "kontiki-tenant:gone");
+    create(&secured, "gone", "--bind moved");
+    create(&secured, "shop", "--bind kept,unbound");
+    until_settings(directory.path(), |settings| settings["identities"]["bindings"]["kept"].is_object());
+    for name in ["gone", "shop"] {
+        until_saved(&secured.site, directory.path(), name);
+    }
+    let time = jiff::Timestamp::now();
+    secured.site.told("tenant delete gone");
+    create(&secured, "gone", "--bind moved");
+    secured.issue("second", "kontiki-tenant:gone");
+    secured.site.told("tenant set shop --unbind unbound");
+    until_settings(directory.path(), |settings| settings["identities"]["bindings"]["unbound"]["is_revoked"] == true);
+    secured.site.cluster.kill(0);
+    let lost = std::fs::read_dir(directory.path().join("tenant-settings")).unwrap().next().unwrap().unwrap();
+    let lost = lost.file_name().into_string().unwrap();
+
+    // The first tenant brings the bindings of the others, and a cluster without strict mode is warned about.
+    let lenient = Site::start(1, &[]).await;
+    let all = format!("tenant restore --all --from {from} --time {time}");
+    let (status, _, warned) = run(lenient.cluster.directory(), &lenient.words(&format!("{all} --except shop")));
+    assert!(status.success() && warned.contains("bindings require strict identity mode"), "{warned}");
+
+    std::fs::remove_dir_all(secured.site.cluster.data_dir(0)).unwrap();
+    secured.start_all();
+    let warned = warnings(&secured, &format!("{all} --except shop"));
+    assert!(warned.contains("bound to another tenant") && warned.contains("took the name gone"), "{warned}");
+    secured.refuses("kept", OWNER, "its tenant has been deleted");
+    assert!(warnings(&secured, &all).contains("\"unbound\" is not bound to tenant shop"));
+    assert_eq!([secured.told("first", OWNER), secured.told("kept", OWNER)], ["gone", "shop"]);
+    secured.refuses("second", OWNER, "issue a new certificate");
+    for file in ["unbound", "moved"] {
+        secured.refuses(file, OWNER, "has been unbound");
+    }
+
+    // The restore of a single tenant brings its bindings too.
+    let other = Site::start(1, &[]).await;
+    let single = format!("tenant restore shop --from {from} --cluster {lost}");
+    let (status, _, warned) = run(other.cluster.directory(), &other.words(&single));
+    assert!(status.success() && warned.contains("bindings require strict identity mode"), "{warned}");
+    assert_eq!(other.json("tenant show shop")["certificate_names"], json!(["kept"]));
+}
