@@ -316,12 +316,13 @@ groups:
       - alert: kontikiTenantBackupFailing
         expr: |
           max by (job, tenant) (kontiki_tenant_backup_failing{job!=""}) > 0
+            or max by (job) (kontiki_tenants_settings_backup_failing{job!=""}) > 0
         for: 10m
         labels:
           severity: warning
         annotations:
-          summary: "A tenant's backups are failing."
-          description: "Job {{ $labels.job }}: run `kontiki tenant show {{ $labels.tenant }}` to see the reason."
+          summary: "The backups of a tenant, or of the tenants' settings, are failing."
+          description: "Job {{ $labels.job }}: run `kontiki tenant show {{ $labels.tenant }}` to see the reason. If the alert names no tenant, search the members' logs for `cannot back up the settings`."
           runbook: "docs/etcd/runbooks/backup-failing.md"
       # The interval is zero on members without --backup-to, so these rules are quiet there. Any member's backup counts for its job.
       - alert: kontikiBackupTooOld

@@ -196,6 +196,7 @@ func scenarios() []scenario {
 		{"a disk does not answer", one("kontiki_disk_stalled", late(1, always(0), always(1))), []string{"kontikiDiskStalled critical"}},
 		{"a tenant is damaged", one("kontiki_tenants_troubled", late(1, always(0), always(1))), []string{"kontikiTenantsNotServed critical"}},
 		{"a tenant is not saved", one(`kontiki_tenant_backup_failing{tenant="shop"}`, always(1)), []string{"kontikiTenantBackupFailing warning"}},
+		{"the tenants' settings are not saved", one("kontiki_tenants_settings_backup_failing", always(1)), []string{"kontikiTenantBackupFailing warning"}},
 		{"a tenant is full", fullTenant, []string{"kontikiTenantFull warning"}},
 		{"a tenant is nearly full", tenantQuota(85, 100), []string{"kontikiTenantQuotaLowSpace warning"}},
 		{"a tenant has room", tenantQuota(75, 100), nil},

@@ -5,6 +5,7 @@
 //! - [`change_logs`] saves the changes between the backups, for as long as a tenant is open.
 //! - [`settings_writer`] saves the list of tenants with their [`settings`].
 //! - For a restore, [`choice`] finds a tenant's backup, and [`restore`] adds the changes and the settings.
+//! - [`omissions`] finds the tenants that a restore of all tenants would miss.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -28,9 +29,12 @@ mod choice;
 mod directories;
 mod member;
 mod monitored;
+pub mod omissions;
 pub mod restore;
 pub mod settings;
 mod settings_writer;
+#[cfg(test)]
+mod tests;
 
 use change_logs::{Activity, ChangeLogs};
 pub use choice::{Candidate, ChoiceError, Origin, Owner, TenantBackups};

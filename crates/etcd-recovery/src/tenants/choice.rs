@@ -5,6 +5,7 @@
 //! a copy is therefore taken only by its full name. A corrupt backup is chosen like any other, and rejected when it is
 //! read: only the operator may decide to lose more.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use kontiki_backups::destination::{Destination, Subdirectory};
@@ -35,6 +36,8 @@ pub enum Origin {
     Current,
     /// A tenant that the current one has replaced through a restore, or that was itself undone.
     Predecessor,
+    /// A tenant that was served instead of the current one, until a restore was undone or lost in a forced recovery.
+    Substitute,
     /// The current tenant or a predecessor, in a history that this cluster may not share.
     Diverged,
     /// Another tenant than the current one.
@@ -58,7 +61,7 @@ pub struct Candidate {
 pub enum ChoiceError {
     #[error(
         "several tenants, or several copies of a cluster, have written backups under this name. Choose a backup by its \
-         full name:{}",
+         full name:{}\nWith --backup, the change log is replayed only if you also pass --latest, --time or --revision",
         describe(.0)
     )]
     Ambiguous(Vec<Candidate>),
@@ -77,6 +80,7 @@ fn describe(candidates: &[Candidate]) -> String {
         let whose = match origin {
             Origin::Current => "the current tenant".to_owned(),
             Origin::Predecessor => "the current tenant before it was restored".to_owned(),
+            Origin::Substitute => "a restored tenant that was undone, or lost in a forced recovery".to_owned(),
             Origin::Diverged => "this tenant in a COPY of the cluster, or before a forced recovery".to_owned(),
             Origin::Unrelated => "ANOTHER tenant with this name, either deleted or in a different cluster".to_owned(),
             Origin::Lineage(lineage) => format!("the tenant whose IDs begin with {lineage:x}"),
@@ -134,6 +138,25 @@ impl TenantBackups {
     pub fn backups(&self) -> impl Iterator<Item = (RepositoryName, &Backup)> {
         let directories = self.directories.iter();
         directories.flat_map(|it| it.backups.good.iter().map(|backup| (it.repository.name, backup)))
+    }
+
+    /// The oldest backup of each directory.
+    pub(super) fn oldest_backups(&self) -> Vec<(RepositoryName, BackupName)> {
+        self.directories.iter().filter_map(|it| Some((it.repository.name, it.backups.good.first()?.name))).collect()
+    }
+
+    /// The newest backups of the owner and of the tenants that were served in its place.
+    pub(super) fn alternatives(
+        &self,
+        owner: &Owner,
+        substitutes: &BTreeSet<u64>,
+    ) -> Result<Vec<Candidate>, BackupError> {
+        let mut found = self.candidates(Some(owner), None)?;
+        for candidate in found.iter_mut().filter(|it| substitutes.contains(&it.repository.name.cluster)) {
+            candidate.origin = Origin::Substitute;
+        }
+        found.retain(|it| it.origin == Origin::Substitute || it.repository.name.cluster == owner.id);
+        Ok(found)
     }
 
     /// The tokens of the claims to a directory.

@@ -40,6 +40,20 @@ pub enum RestoreError {
          look for its earlier backups, run `kontiki tenant restore {name} --from DESTINATION`"
     )]
     NotBackedUp { name: String },
+    #[error(
+        "cannot restore {target}: {}. The earlier backups are of a tenant that may already have been replaced or lost \
+         at that time. Choose a later time, or restore that tenant's last state with --backup {earlier} --latest",
+        Unreachable::TooEarly(*.oldest)
+    )]
+    BackupsExpired { target: Target, oldest: BackupName, earlier: String },
+    #[error(
+        "cluster {later} may have served the tenants at the requested time, but its oldest remaining settings were \
+         saved at {}. Choose a later time. To restore an earlier cluster instead, whose last settings were saved at \
+         {}, add --cluster {earlier}",
+        time::show(*.oldest_ms),
+        time::show(*.last_ms)
+    )]
+    SettingsExpired { later: String, oldest_ms: u64, earlier: String, last_ms: u64 },
     #[error("{destination} has no saved tenant settings{which}")]
     NoSettings { destination: String, which: String },
     #[error("{problem}. To restore the last state before the unreadable file, use --revision {revision}")]
@@ -107,11 +121,39 @@ impl SavedCluster {
             found.sort_by_key(|cluster| cluster.time);
             return Err(RestoreError::SeveralClusters(found));
         }
+        if let Some((cluster, moment)) = found.first().zip(until) {
+            cluster.check_not_superseded(&directories, moment)?;
+        }
         found.pop().ok_or_else(|| {
             let cluster = chosen.map_or(" of another cluster".to_owned(), |text| format!(" of cluster {text}"));
             let time = until.map(|time| format!(" from {} or earlier", time::show(time))).unwrap_or_default();
             RestoreError::NoSettings { destination: destination.show(""), which: cluster + &time }
         })
+    }
+
+    /// The files of a lost cluster never expire, so they can be the only ones left from before `moment` even though
+    /// another cluster had taken over by then.
+    fn check_not_superseded(&self, directories: &[SettingsDirectory], moment: u64) -> Result<(), RestoreError> {
+        let mut expired = None;
+        for directory in directories {
+            let files = directory.files()?.whole;
+            if directory.name == self.name {
+                if files.iter().any(|file| file.time >= moment) {
+                    return Ok(());
+                }
+            } else if let Some(oldest) = files.first().filter(|file| file.token.serial > 1) {
+                // A cluster that still has its first file had no tenants before that file.
+                expired = Some((directory.name, oldest.time));
+            }
+        }
+        let Some((later, oldest_ms)) = expired else { return Ok(()) };
+        let earlier = self.name.to_string();
+        Err(RestoreError::SettingsExpired { later: later.to_string(), oldest_ms, earlier, last_ms: self.time })
+    }
+
+    /// Whether the cluster has this lineage.
+    pub fn has_lineage(&self, lineage: Option<u64>) -> bool {
+        self.name.branch.is_some_and(|branch| Some(branch.lineage) == lineage)
     }
 }
 
@@ -232,6 +274,8 @@ pub struct Request<'r> {
     pub name: &'r str,
     /// The tenant that has this name now.
     pub owner: Option<&'r Owner>,
+    /// The lineage of the cluster into which the tenant is restored.
+    pub own_cluster: Option<u64>,
     /// `--backup`.
     pub backup: Option<&'r str>,
     /// `--cluster`.
@@ -268,6 +312,7 @@ impl TenantPlan {
             listed.retain_directories(|directory| cluster.settings.lists(directory.cluster));
             clusters.push(cluster);
         }
+        let oldest = listed.oldest_backups();
         if let Some(target) = target.filter(|_| named.is_none()) {
             narrow(&mut listed, target)?;
         }
@@ -280,8 +325,22 @@ impl TenantPlan {
                 check_single_cluster(&listed, id, &clusters)?;
             }
         }
+        if let Some(owner) = own.filter(|_| named.is_none())
+            && relatives(&listed, id).next().is_some()
+        {
+            if request.cluster.is_none() {
+                clusters = newest_settings(destination, &mut unreadable);
+            }
+            let substitutes = substitutes(&listed, id, &backup.name, &clusters, request);
+            if !substitutes.is_empty() {
+                return Err(ChoiceError::Ambiguous(listed.alternatives(owner, &substitutes)?).into());
+            }
+        }
 
         let point = RestorePoint::from_backup(repository, backup, target, named.is_some(), now)?;
+        if own.is_none() && named.is_none() {
+            check_not_replaced(&point, name, &oldest, &clusters)?;
+        }
         if let Some(tokens) = own.and_then(|owner| owner.tokens.as_ref())
             && named.is_none()
             && target.is_some()
@@ -299,7 +358,10 @@ impl TenantPlan {
 }
 
 /// The newest settings of all clusters. Those that cannot be read must not prevent the restore of the data.
-fn newest_settings(destination: &Arc<dyn Destination>, unreadable: &mut Vec<BackupError>) -> Vec<SavedCluster> {
+pub(super) fn newest_settings(
+    destination: &Arc<dyn Destination>,
+    unreadable: &mut Vec<BackupError>,
+) -> Vec<SavedCluster> {
     let mut clusters = Vec::new();
     let directories = SettingsDirectory::all(destination).map_err(|problem| unreadable.push(problem));
     for directory in directories.unwrap_or_default() {
@@ -312,8 +374,69 @@ fn newest_settings(destination: &Arc<dyn Destination>, unreadable: &mut Vec<Back
 }
 
 /// The cluster that had a tenant last. A forced recovery passes a tenant on to a new cluster lineage.
-fn cluster_of(id: u64, clusters: &[SavedCluster]) -> Option<&SavedCluster> {
+pub(super) fn cluster_of(id: u64, clusters: &[SavedCluster]) -> Option<&SavedCluster> {
     clusters.iter().filter(|cluster| cluster.settings.lists(id)).max_by_key(|cluster| cluster.time)
+}
+
+/// The backups of the other tenants that have the same lineage as `id`, each with its tenant's ID.
+fn relatives(listed: &TenantBackups, id: u64) -> impl Iterator<Item = (u64, BackupName)> {
+    let all = listed.backups().map(|(directory, backup)| (directory.cluster, backup.name));
+    all.filter(move |(other, _)| *other != id && lineage(*other) == lineage(id))
+}
+
+/// The tenants that the operator may mean instead of the current tenant `id`, whose backup `chosen` would be restored.
+fn substitutes(
+    listed: &TenantBackups,
+    id: u64,
+    chosen: &BackupName,
+    clusters: &[SavedCluster],
+    request: &Request<'_>,
+) -> BTreeSet<u64> {
+    let listing = |other: u64| clusters.iter().filter(move |cluster| cluster.settings.lists(other));
+    let is_substitute = |(other, backup): &(u64, BackupName)| {
+        if matches!(request.target, Some(Target::Time(_))) {
+            // A tenant is backed up as soon as it is restored or undeleted, so the newest backup up to that time is of
+            // the tenant that was served. A rehearsal in another cluster has replaced nothing.
+            let is_rehearsal = listing(*other).next().is_some() && !listing(*other).any(|it| it.settings.lists(id));
+            return backup.time > chosen.time && !is_rehearsal;
+        }
+        // A forced recovery from a stale survivor brings back a tenant that had been replaced.
+        let is_known_here = listing(*other).any(|cluster| cluster.has_lineage(request.own_cluster));
+        let mut successors = listing(id).filter_map(|cluster| cluster.settings.successor(request.name, id));
+        !is_known_here && successors.any(|successor| successor.id == *other)
+    };
+    relatives(listed, id).filter(is_substitute).map(|(other, _)| other).collect()
+}
+
+/// The files of a tenant that was replaced or lost never expire, so they can be the only ones left from before the
+/// requested time even though another tenant had the name by then. `oldest` has the oldest backup of each directory.
+fn check_not_replaced(
+    point: &RestorePoint,
+    name: &str,
+    oldest: &[(RepositoryName, BackupName)],
+    clusters: &[SavedCluster],
+) -> Result<(), RestoreError> {
+    let Some(target @ Target::Time(moment)) = point.target else { return Ok(()) };
+    if point.chain.until() >= moment {
+        return Ok(());
+    }
+    // An idle tenant writes no files, so only the settings show for how long it was served.
+    let id = point.repository.name.cluster;
+    let cluster = cluster_of(id, clusters);
+    let saved = cluster.and_then(|cluster| cluster.settings.tenants.iter().find(|it| it.id == id && it.name == name));
+    let was_served = saved.zip(cluster).is_some_and(|(it, cluster)| it.deleted_ms.unwrap_or(cluster.time) >= moment);
+    let was_deleted = !was_served && saved.is_some_and(|it| it.deleted_ms.is_some());
+    let may_have_taken_over = |(directory, backup): &&(RepositoryName, BackupName)| {
+        let has_expired_backups = backup.number > 1;
+        // After a forced recovery, the same tenant continues in another directory.
+        backup.time > moment && (was_deleted || has_expired_backups && (!was_served || directory.cluster == id))
+    };
+    match oldest.iter().filter(may_have_taken_over).min_by_key(|(_, backup)| backup.time) {
+        Some((_, oldest)) => {
+            Err(RestoreError::BackupsExpired { target, oldest: *oldest, earlier: point.chain.base.name.to_string() })
+        }
+        None => Ok(()),
+    }
 }
 
 /// A tenant keeps its lineage when it is restored into another cluster, which may be a rehearsal. The newest backup of

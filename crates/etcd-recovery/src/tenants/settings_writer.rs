@@ -45,6 +45,7 @@ pub fn run(member: &dyn Member) {
         let Some((host, cluster)) = member.tenants().zip(member.cluster()) else { continue };
         if !is_responsible(member, &host) {
             written = None;
+            host.note_backup(Host::SETTINGS_ID, None);
             continue;
         }
         if backoff.is_waiting(process.now()) || is_saved(member, &host, cluster, written.as_mut()) {
@@ -54,11 +55,13 @@ pub fn run(member: &dyn Member) {
         match save(member, &host, cluster) {
             Ok(saved) => {
                 written = Some(saved);
+                host.note_backup(Host::SETTINGS_ID, None);
                 backoff = Backoff::default();
             }
             Err(_) if !is_responsible(member, &host) => {} // the next leader takes over
             Err(problem) => {
                 member.failed("cannot back up the settings of the tenants; retrying", &problem);
+                host.note_backup(Host::SETTINGS_ID, Some(problem.to_string()));
                 backoff.fail(process.now(), PAUSE_MAX);
             }
         }

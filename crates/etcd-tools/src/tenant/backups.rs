@@ -95,6 +95,11 @@ pub fn owner(tenant: &Value) -> Option<Owner> {
     Some(Owner { id, tokens })
 }
 
+/// The lineage of the cluster that has listed its tenants.
+pub fn cluster_lineage(list: &Value) -> Option<u64> {
+    u64::from_str_radix(list["cluster_lineage"].as_str()?, 16).ok()
+}
+
 /// Verifies a backup, and calls `read` with a plain file that has it.
 fn with_file<T>(
     repository: &Repository,

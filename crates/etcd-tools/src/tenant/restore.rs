@@ -45,7 +45,7 @@ pub struct RestoreFlags {
     snapshot: Option<PathBuf>,
     /// Backup destination to read from (the members' --backup-to): a directory or s3://BUCKET/PREFIX
     #[arg(long, value_name = "DESTINATION")]
-    from: Option<String>,
+    pub from: Option<String>,
     /// Restore from the backups of this tenant [default: the tenant being restored]
     #[arg(long, value_name = "NAME", requires = "from", value_parser = name)]
     of: Option<String>,
@@ -154,6 +154,7 @@ pub fn run(
     let request = Request {
         name: source,
         owner: owner.as_ref(),
+        own_cluster: backups::cluster_lineage(&runtime.block_on(admin.list())?),
         backup: flags.backup.as_deref(),
         cluster: flags.cluster.as_deref(),
         target: replays.then_some(target),
@@ -209,10 +210,14 @@ fn describe_settings(name: &str, plan: &TenantPlan) {
 /// Rejects the snapshot of another tenant. The member does so too, but only after the upload.
 fn check_source(runtime: &Runtime, admin: &Admin, name: &str, id: u64, file: &Path) -> Result<(), Failure> {
     let header = start(file).and_then(|start| SnapshotHeader::at_start_of(&start));
-    let Some(header) = header.filter(|header| !is_snapshot_of(header, id)) else { return Ok(()) };
+    let Some(header) = header.filter(|header| header.cluster_id != id) else { return Ok(()) };
     let source_id = format!("{:x}", header.cluster_id);
     let list = runtime.block_on(admin.list())?;
     let known = list["tenants"].as_array().into_iter().flatten().find(|tenant| tenant["id"] == source_id.as_str());
+    let has_other_name = known.is_some_and(|tenant| tenant["state"] == "serving" && tenant["name"] != name);
+    if is_snapshot_of(&header, id) && !has_other_name {
+        return Ok(());
+    }
     let source = match known {
         Some(tenant) => format!("tenant {} (ID {source_id})", tenant["name"]),
         None => format!("another tenant, or from the default tenant of a cluster (ID {source_id})"),

@@ -17,15 +17,16 @@ use kontiki_store::tenants::{Identities, RestoredSettings, lineage};
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
-use super::backups;
 use super::restore::RestoreFlags;
+use super::{backups, omissions};
 use crate::tenants::upload::Restore;
 use crate::tenants::{Admin, show};
 
 /// A tenant of the cluster into which tenants are restored.
 struct Present {
-    lineage: u64,
+    id: u64,
     is_served: bool,
+    is_unavailable: bool,
 }
 
 /// What has become of a tenant.
@@ -35,6 +36,10 @@ enum Outcome {
     AlreadyRestored,
     /// It was restored earlier, and then deleted in this cluster.
     DeletedHere,
+    /// The same, but its data has been removed, or it has another name.
+    RemovedHere,
+    /// This cluster is the one that was backed up, or was made from it by a forced recovery.
+    Original,
 }
 
 struct Restorer<'r> {
@@ -56,7 +61,12 @@ pub fn run(runtime: &Runtime, admin: &Admin, flags: &RestoreFlags, as_json: bool
     let destination = flags.destination()?;
     let list = runtime.block_on(admin.list())?;
     let mut failed = BTreeMap::new();
-    let saved = if flags.without_settings {
+    let until = if let Target::Time(moment) = target { Some(moment) } else { None };
+    let cluster = (!flags.without_settings).then(|| choose_cluster(&destination, flags, until, &list)).transpose()?;
+    let omitted = omissions::report(&destination, flags, cluster.as_ref(), until, &list, &mut failed)?;
+    let saved = if let Some(cluster) = cluster {
+        saved_settings(&destination, flags, cluster, until)?
+    } else {
         eprintln!("WARNING: deleted tenants are restored too, and all tenants get the default limits and no port");
         let (saved, unclear) = SavedSettings::guess(&destination).map_err(Failure::caused_by)?;
         for (name, problem) in unclear.into_iter().filter(|(name, _)| !flags.except.contains(name)) {
@@ -64,8 +74,6 @@ pub fn run(runtime: &Runtime, admin: &Admin, flags: &RestoreFlags, as_json: bool
             failed.insert(name, problem.to_string());
         }
         saved
-    } else {
-        saved_settings(&destination, flags, target, &list)?
     };
     if saved.served().next().is_none() && failed.is_empty() {
         return Err(Failure::error(format!("there are no tenants to restore in {}", destination.show(""))));
@@ -79,13 +87,17 @@ pub fn run(runtime: &Runtime, admin: &Admin, flags: &RestoreFlags, as_json: bool
         Restorer { runtime, admin, flags, destination, target, saved: &saved, present, has_identities: false };
     let mut tenants: Vec<&SavedTenant> = saved.served().filter(|it| !flags.except.contains(&it.name)).collect();
     tenants.sort_by_key(|tenant| &tenant.name);
+    // Stale settings may list a tenant that has been replaced since.
+    tenants.retain(|tenant| !failed.contains_key(&tenant.name));
+    let mut newest_ms = 0;
     let mut restored = Vec::new();
     let mut skipped = Vec::new();
     for tenant in tenants {
         let name = &tenant.name;
-        let line = match restorer.restore(tenant) {
+        let line = match restorer.restore(tenant, omitted.received.contains(&lineage(tenant.id))) {
             Ok(Outcome::Restored(shown, until)) => {
                 restored.push(name);
+                newest_ms = newest_ms.max(until);
                 let port = shown["port"].as_u64().map(|port| format!(", on port {port}")).unwrap_or_default();
                 format!("{name}: restored as of {}{port}\n", time::show(until))
             }
@@ -96,6 +108,14 @@ pub fn run(runtime: &Runtime, admin: &Admin, flags: &RestoreFlags, as_json: bool
             Ok(Outcome::DeletedHere) => {
                 skipped.push(name);
                 format!("{name}: deleted in this cluster; recover it with `kontiki tenant undelete {name}`\n")
+            }
+            Ok(Outcome::RemovedHere) => {
+                skipped.push(name);
+                format!("{name}: deleted or renamed in this cluster; to restore it anyway, restore it by name\n")
+            }
+            Ok(Outcome::Original) => {
+                skipped.push(name);
+                format!("{name}: not restored, because this cluster still has the original. {}\n", replacing(name))
             }
             Err(failure) => {
                 eprintln!("Cannot restore tenant {name}: {}", failure.in_one_line());
@@ -111,6 +131,7 @@ pub fn run(runtime: &Runtime, admin: &Admin, flags: &RestoreFlags, as_json: bool
         }
     }
 
+    omissions::warn_of_stale_settings(&omitted, newest_ms);
     let deleted = saved.deleted_names();
     print_text(&if as_json {
         format!("{}\n", json!({ "restored": restored, "skipped": skipped, "deleted": deleted, "failed": failed }))
@@ -135,15 +156,19 @@ pub fn run(runtime: &Runtime, admin: &Admin, flags: &RestoreFlags, as_json: bool
     Err(Failure::error(format!("these tenants were not restored: {names}")).advising(Some(advice.to_owned())))
 }
 
-/// The settings of the lost cluster.
-fn saved_settings(
+/// Advice for a tenant that is served and has never been restored.
+fn replacing(name: &str) -> String {
+    format!("To replace it with its backup, run `kontiki tenant restore {name} --from DESTINATION --replace --latest`")
+}
+
+/// The lost cluster.
+fn choose_cluster(
     destination: &Arc<dyn Destination>,
     flags: &RestoreFlags,
-    target: Target,
+    until: Option<u64>,
     list: &Value,
-) -> Result<SavedSettings, Failure> {
-    let own = list["cluster_lineage"].as_str().and_then(|id| u64::from_str_radix(id, 16).ok());
-    let until = if let Target::Time(moment) = target { Some(moment) } else { None };
+) -> Result<SavedCluster, Failure> {
+    let own = backups::cluster_lineage(list);
     let cluster = SavedCluster::choose(destination, flags.cluster.as_deref(), own, until).map_err(|error| {
         let advice = "Set --from to the lost cluster's --backup-to. For the backups of release 0.1.2, which contain no \
                       settings, add --without-settings";
@@ -155,6 +180,16 @@ fn saved_settings(
         cluster.name,
         time::show(cluster.time)
     );
+    Ok(cluster)
+}
+
+/// The settings that the tenants of the lost cluster get back.
+fn saved_settings(
+    destination: &Arc<dyn Destination>,
+    flags: &RestoreFlags,
+    cluster: SavedCluster,
+    until: Option<u64>,
+) -> Result<SavedSettings, Failure> {
     if until.is_none() {
         return Ok(cluster.settings);
     }
@@ -194,20 +229,32 @@ fn present(list: &Value) -> BTreeMap<String, Vec<Present>> {
     for tenant in list["tenants"].as_array().into_iter().flatten().filter(|tenant| tenant["state"] != "restoring") {
         if let Some((name, owner)) = tenant["name"].as_str().zip(backups::owner(tenant)) {
             let is_served = tenant["state"] == "serving";
-            present.entry(name.to_owned()).or_default().push(Present { lineage: lineage(owner.id), is_served });
+            // A tenant that has a leader is served by the other members.
+            let is_unavailable = tenant["trouble"].is_string() && tenant["leader"].is_null();
+            present.entry(name.to_owned()).or_default().push(Present { id: owner.id, is_served, is_unavailable });
         }
     }
     present
 }
 
 impl Restorer<'_> {
-    fn restore(&mut self, tenant: &SavedTenant) -> Result<Outcome, Failure> {
+    /// `was_received` says that this cluster's own saved settings list the tenant.
+    fn restore(&mut self, tenant: &SavedTenant, was_received: bool) -> Result<Outcome, Failure> {
         let namesakes = self.present.get(&tenant.name).map_or(&[][..], Vec::as_slice);
-        let is_same = |present: &Present| present.lineage == lineage(tenant.id);
+        let is_same = |present: &Present| lineage(present.id) == lineage(tenant.id);
         match namesakes.iter().find(|present| present.is_served) {
+            Some(served) if is_same(served) && served.is_unavailable => {
+                let problem = "this cluster has the tenant, but cannot serve it";
+                return Err(Failure::error(format!("{problem}. {}", replacing(&tenant.name))));
+            }
+            // A restore gives a tenant a new ID. Guessed settings may come from this cluster's own backups, though.
+            Some(served) if is_same(served) && self.saved.lists(served.id) && !self.flags.without_settings => {
+                return Ok(Outcome::Original);
+            }
             Some(served) if is_same(served) => return Ok(Outcome::AlreadyRestored),
             Some(_) => return Err(Failure::error("this cluster has a different tenant with the same name")),
             None if namesakes.iter().any(is_same) => return Ok(Outcome::DeletedHere),
+            None if was_received => return Ok(Outcome::RemovedHere),
             None => {}
         }
         let point = RestorePoint::of_saved(&self.destination, tenant, self.target, time::now());

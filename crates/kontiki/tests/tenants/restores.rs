@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::Site;
-use crate::support::{run, told, until};
+use crate::support::{refused, run, told, until};
 
 pub const OFTEN: &str = "--backup-changes-interval=200ms";
 
@@ -217,6 +217,54 @@ async fn a_snapshot_overwrites_another_tenant_only_after_a_confirmation() {
 
     site.told("tenant restore shop --replace --snapshot bank.db --allow-other-tenant");
     assert_eq!(site.get("shop", "key"), "bank");
+
+    // The replaced tenant shares the lineage of its successor, but is a tenant of its own under another name.
+    site.told("tenant undelete shop --as other");
+    site.told("snapshot save other.db --tenant other");
+    site.refuses("tenant restore shop --replace --snapshot other.db", "taken from tenant \"other\"");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stale_settings_are_reported_and_hide_no_tenant_from_a_restore() {
+    let directory = tempfile::tempdir().unwrap();
+    let from = directory.path().display();
+    let mut site = Site::start(1, &[&format!("--backup-to={from}"), OFTEN]).await;
+    site.told("tenant create shop");
+    until_saved(&site, directory.path(), "shop");
+    until_settings(directory.path(), |settings| !saved(settings, "shop").is_null());
+    let all = format!("tenant restore --all --from {from}");
+    let settings = files(&directory.path().join("tenant-settings"))[0].parent().unwrap().to_owned();
+    let own = settings.file_name().unwrap().to_str().unwrap();
+    assert!(site.told(&format!("{all} --cluster {own}")).contains("shop: not restored"));
+
+    let aside = directory.path().join("aside");
+    std::fs::rename(&settings, &aside).unwrap();
+    std::fs::write(&settings, "").unwrap();
+    site.told("tenant create late");
+    site.told("ctl --tenant late put key value");
+    until_saved(&site, directory.path(), "late");
+    let findings = || run(site.cluster.directory(), &site.words("doctor --scan-time=0")).1;
+    until("the doctor reports the settings", || findings().contains("settings of the tenants cannot"));
+    site.cluster.kill(0);
+    std::fs::remove_file(&settings).unwrap();
+    std::fs::rename(&aside, &settings).unwrap();
+
+    std::fs::remove_dir_all(site.cluster.data_dir(0)).unwrap();
+    site.cluster.start_member(0).await;
+    let error = refused(site.cluster.directory(), &site.words(&all));
+    assert!(error.contains("were not restored: late"), "{error}");
+    site.told(error.split("`kontiki ").nth(1).unwrap().split('`').next().unwrap());
+    assert_eq!(site.get("late", "key"), "value");
+
+    // A tenant that is deleted after its restore stays deleted, also when the cluster has no record of it left.
+    let has_shop = |file: &PathBuf| std::fs::read_to_string(file).is_ok_and(|text| text.contains("shop"));
+    until("the new cluster saves settings", || {
+        files(&directory.path().join("tenant-settings")).iter().any(|it| !it.starts_with(&settings) && has_shop(it))
+    });
+    site.told("tenant delete shop --keep 0s");
+    until("the tenant is removed", || !site.told("tenant list").contains("shop"));
+    assert!(site.told(&all).contains("shop: deleted"));
+    assert!(!site.told("tenant list").contains("shop"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

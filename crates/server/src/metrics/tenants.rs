@@ -48,6 +48,7 @@ fn totals(text: &mut Text, host: &Host) {
         ("kontiki_tenants_troubled", figures.troubled),
         ("kontiki_tenants_full", figures.full),
         ("kontiki_tenants_moving", figures.moving),
+        ("kontiki_tenants_settings_backup_failing", u64::from(host.directory_replica().backup_trouble.is_some())),
         ("kontiki_tenants_size_bytes", figures.bytes),
         ("kontiki_tenants_log_bytes", figures.log_bytes),
         ("kontiki_tenants_memory_bytes", figures.memory_bytes),

@@ -82,7 +82,7 @@ fn read(
     target: Option<Target>,
     now: u64,
 ) -> Option<Fetched> {
-    let request = Request { name, owner, backup: None, cluster: None, target, now };
+    let request = Request { name, owner, own_cluster: Some(1), backup: None, cluster: None, target, now };
     let TenantPlan { point, settings, .. } = TenantPlan::new(destination, listed, &request).ok()?;
     let changes = point.changes();
     let mut snapshot = download(&point.repository, &point.chain.base).ok()?;

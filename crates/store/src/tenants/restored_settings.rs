@@ -10,7 +10,7 @@ use super::error::TenantError;
 use super::host::Host;
 use super::identity::{CertificateChange, Identities};
 use super::plan::Plan;
-use crate::catalog::{Catalog, Key, Limits, Record, lineage};
+use crate::catalog::{Catalog, Key, Limits, Record, State, lineage};
 use crate::snapshot_file::SnapshotHeader;
 
 /// The lineages of the IDs that a cluster gives to tenants.
@@ -58,10 +58,13 @@ pub fn is_snapshot_of(header: &SnapshotHeader, id: u64) -> bool {
 impl Host {
     /// Rejects a snapshot that would overwrite the tenant `replaced` with the data of another tenant.
     pub(super) fn check_source(&self, name: &str, replaced: u64, header: &SnapshotHeader) -> Result<(), TenantError> {
-        if is_snapshot_of(header, replaced) {
+        let source = self.record(header.cluster_id);
+        // A replaced tenant that is undeleted under another name keeps its lineage.
+        let has_other_name = source.as_ref().is_some_and(|it| it.state == State::Serving && it.name != name);
+        if is_snapshot_of(header, replaced) && !has_other_name {
             return Ok(());
         }
-        let source = match self.record(header.cluster_id) {
+        let source = match source {
             Some(record) => format!("tenant {:?}", record.name),
             None if header.cluster_id == self.site.identity.cluster_id => "the default tenant".to_owned(),
             None => format!("another tenant or cluster (ID {:x})", header.cluster_id),

@@ -8,6 +8,7 @@ use super::case::Case;
 use crate::doctor::look::metrics::label;
 
 const DELAYED: &str = "kontiki_tenant_delayed_requests_total";
+const SETTINGS_FAILING: &str = "kontiki_tenants_settings_backup_failing";
 
 /// Checks the metrics of tenants, which name only the ten worst of each member.
 pub fn check(case: &Case<'_>, found: &mut Found) {
@@ -19,6 +20,15 @@ pub fn check(case: &Case<'_>, found: &mut Found) {
         full.extend(names("kontiki_tenant_full").map(|(_, name)| name));
         unsaved.extend(names("kontiki_tenant_backup_failing").map(|(_, name)| name));
         limited.extend(names(DELAYED).filter(|(labels, _)| visit.rate(DELAYED, labels) > 0.0).map(|(_, name)| name));
+    }
+    let mut metrics = case.cluster.visits.iter().filter_map(|visit| visit.metrics.as_ref().ok());
+    if metrics.any(|observed| observed.after.sum(SETTINGS_FAILING, "").is_some_and(|value| value > 0.0)) {
+        found.add(Finding::new(
+            "tenant-backup-failing",
+            "the settings of the tenants cannot be backed up, so a restore would use an outdated list of tenants",
+            "search the members' logs for `cannot back up the settings`, and check that the members can write to \
+             `tenant-settings` at the backup destination",
+        ));
     }
     let full_advice = "compact the tenants' history, delete keys, or raise the quota with `kontiki tenant set NAME \
                        --quota`. The tenants then accept writes again automatically";

@@ -303,6 +303,12 @@ pub(super) static OURS: &[MetricFamily] = &[
         &[],
         "Number of tenants whose voting members do not yet match those of the cluster.",
     ),
+    same(
+        "kontiki_tenants_settings_backup_failing",
+        Gauge,
+        &[],
+        "1 if this member's last attempt to back up the list of tenants and their settings failed.",
+    ),
     same("kontiki_tenants_size_bytes", Gauge, &[], "Total size of the data of all tenants on this member, in bytes."),
     same("kontiki_tenants_log_bytes", Gauge, &[], "Size of the write-ahead log shared by the tenants, in bytes."),
     same("kontiki_tenants_memory_bytes", Gauge, &[], "Estimated memory used by the open tenants, in bytes."),

@@ -1,0 +1,67 @@
+//! Tells the operator of `tenant restore --all` about tenants that the saved settings omit.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use kontiki_backups::destination::Destination;
+use kontiki_backups::time;
+use kontiki_cli::Failure;
+use kontiki_etcd_recovery::tenants::omissions::{Omissions, Receiver};
+use kontiki_etcd_recovery::tenants::restore::SavedCluster;
+use serde_json::Value;
+
+use super::backups;
+use super::restore::RestoreFlags;
+
+/// Prints the warnings, and adds to `failed` the tenants that must be restored by name. `list` is the response to
+/// `GET /tenants`.
+pub fn report(
+    destination: &Arc<dyn Destination>,
+    flags: &RestoreFlags,
+    cluster: Option<&SavedCluster>,
+    until: Option<u64>,
+    list: &Value,
+    failed: &mut BTreeMap<String, String>,
+) -> Result<Omissions, Failure> {
+    let tenants = || list["tenants"].as_array().into_iter().flatten();
+    let ids = tenants().filter_map(backups::owner).map(|owner| owner.id).collect();
+    let receiver = Receiver { lineage: backups::cluster_lineage(list), ids };
+    let found = Omissions::find(destination, cluster, until, &receiver).map_err(Failure::caused_by)?;
+    for problem in &found.unreadable {
+        eprintln!("WARNING: cannot check whether the saved settings omit any tenants: {problem}");
+    }
+    let is_missing = |name: &String| {
+        !flags.except.contains(name) && !tenants().any(|it| it["name"] == name.as_str() && it["state"] == "serving")
+    };
+    let unmentioned: Vec<&str> = found.unmentioned.iter().filter(|name| is_missing(name)).map(String::as_str).collect();
+    if !unmentioned.is_empty() {
+        eprintln!(
+            "WARNING: the destination has backups of tenants that the settings do not mention: {}. To restore them \
+             too, repeat the command with the --cluster that had them, or restore them by name",
+            unmentioned.join(", ")
+        );
+    }
+    let from = flags.from.as_deref().unwrap_or_default();
+    let target = until.map_or("--latest".to_owned(), |moment| format!("--time {}", time::show(moment)));
+    for (name, backup) in found.unlisted.iter().filter(|(name, _)| is_missing(name)) {
+        let problem = format!(
+            "the settings do not list the tenant as served, but it was backed up after the settings were saved. The \
+             settings are stale, so other tenants may be restored although they had been deleted. To restore this \
+             tenant, run `kontiki tenant restore {name} --from {from} --backup {backup} {target}`"
+        );
+        eprintln!("Cannot restore tenant {name}: {problem}");
+        failed.insert(name.clone(), problem);
+    }
+    Ok(found)
+}
+
+/// `newest_ms` is the time of the newest change that was restored.
+pub fn warn_of_stale_settings(omissions: &Omissions, newest_ms: u64) {
+    if omissions.overdue_ms.is_some_and(|overdue_ms| newest_ms > overdue_ms) {
+        eprintln!(
+            "WARNING: the settings may be stale, because tenants were still being backed up at {}. Check `kontiki \
+             tenant list` for tenants that had been deleted, and repeat any later change of limits or certificates",
+            time::show(newest_ms)
+        );
+    }
+}
