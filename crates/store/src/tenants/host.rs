@@ -498,6 +498,10 @@ impl Host {
             // The caller has admitted its client according to the former record.
             return Err(TenantError::Unavailable("the tenant's configuration has just changed".to_owned()));
         }
+        // Opening the tenant can take seconds, and a cluster of one member has no fence that would stop this client.
+        if self.record(record.id).is_none_or(|current| current.state != State::Serving) {
+            return Err(TenantError::Unavailable("the tenant has just been deleted or replaced".to_owned()));
+        }
         session.store = session.store.admitted_in(record.epoch);
         Ok(Tenant { record, session, slot })
     }
