@@ -21,7 +21,7 @@ use tonic::{Request, Status};
 
 use super::messages::Refusal;
 use super::names::Names;
-use super::trouble::{advice_for, describe, is_broken};
+use super::trouble::{advice_for, describe, is_broken, tenant_advice_for};
 
 /// Longest time to wait for the response to the first call on a new connection. If the member is busy for longer, the
 /// connection is used anyway.
@@ -126,7 +126,8 @@ impl Connection {
 
     /// Turns the error of a call into the error of the command.
     pub fn failure(&self, status: &Status) -> Failure {
-        Failure::error(describe(status, &self.endpoint)).advising(advice_for(status, self.names))
+        let advise = if self.origin.path().starts_with("/tenants/") { tenant_advice_for } else { advice_for };
+        Failure::error(describe(status, &self.endpoint)).advising(advise(status, self.names))
     }
 
     /// Makes a first call without an effect, because only a response shows that the server accepts clients. Returns an

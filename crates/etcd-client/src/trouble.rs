@@ -11,7 +11,11 @@ use super::messages::Refusal;
 use super::names::Names;
 
 const NO_SPACE_HINT: &str = "The storage quota is exceeded or a disk is full. Free up space, then run `kontiki ctl \
-                             alarm disarm`. Runbook: docs/etcd/runbooks/disk-full.md";
+                             alarm disarm`. A tenant's alarm clears automatically. Runbook: \
+                             docs/etcd/runbooks/disk-full.md";
+const TENANT_NO_SPACE_HINT: &str = "The tenant's storage quota is exceeded or a disk is full. Delete keys and compact \
+                                    the history, or raise the quota with `kontiki tenant set NAME --quota SIZE`. Writes \
+                                    resume automatically once 10% of the quota is free. See docs/etcd/tenants/limits.md";
 
 /// The text of a failed call: the server's message or, if the connection failed, what happened to it.
 pub fn describe(status: &tonic::Status, endpoint: &str) -> String {
@@ -54,6 +58,14 @@ pub(crate) fn advice_for(status: &Status, names: Names) -> Option<String> {
     // etcd reports a missing leader as `Unavailable`.
     let is_unavailable = status.code() == Code::Unavailable;
     specific.or_else(|| is_unavailable.then(|| status_hint(names)))
+}
+
+/// The same for a call that is known to have gone to a tenant.
+pub(crate) fn tenant_advice_for(status: &Status, names: Names) -> Option<String> {
+    if names == Names::Ctl && Refusal::of(status) == Some(Refusal::NoSpace) {
+        return Some(TENANT_NO_SPACE_HINT.to_owned());
+    }
+    advice_for(status, names)
 }
 
 /// Explains a failed connection if the port uses another protocol than expected. `tls` is true if TLS was tried.

@@ -143,9 +143,10 @@ impl Votes {
                     "quorum is lost: {reachable} of {voters} voting members are responding and {quorum} are \
                      required, so all writes fail"
                 ),
-                "first try to start the missing members with their existing data directories. Start one surviving \
-                 member with --force-new-cluster only if half or more of the members are permanently lost. If no \
-                 member has survived, restore a snapshot with `kontiki snapshot restore`",
+                "first try to start the missing members with their existing data directories. Only if half or more \
+                 of the members are permanently lost, create a new cluster from the survivors' data with `kontiki \
+                 recover`, or start one survivor with --force-new-cluster. If no member has survived, use `kontiki \
+                 backup restore` or `kontiki snapshot restore`, and then `kontiki tenant restore --all` for any tenants",
             ));
         }
         (are_known && reachable == quorum && voters > 2).then(|| {

@@ -3,7 +3,6 @@
 use std::fmt::Write;
 
 use kontiki_backups::time;
-use kontiki_cli::doctor::words::span;
 use kontiki_cli::output::gotext;
 use kontiki_cli::output::table::Table;
 use kontiki_health::exact_size;
@@ -65,7 +64,7 @@ fn last_backup(tenant: &Value) -> String {
     let backup = total(tenant, "backup");
     match (backup["taken_ms"].as_u64(), backup["lag_ms"].as_u64()) {
         (Some(taken), Some(0)) => format!("{} (current)", time::show(taken)),
-        (Some(taken), Some(lag)) => format!("{} (up to {} behind)", time::show(taken), span(lag as f64 / 1_000.0)),
+        (Some(taken), Some(_)) => format!("{} (changed since)", time::show(taken)),
         (None, Some(_)) => "none found".to_owned(),
         (_, None) => "-".to_owned(),
     }
@@ -95,7 +94,7 @@ pub fn wide_table(tenants: &[Value]) -> Table {
         cells.extend([quota.map_or_else(|| "none".to_owned(), exact_size), request_rate(tenant), last_backup(tenant)]);
         cells
     };
-    let titles = [&TITLES[..], &["quota", "requests/s", "last backup"]].concat();
+    let titles = [&TITLES[..], &["quota", "requests/s", "last full backup"]].concat();
     Table::new(&titles, tenants.iter().map(wide_row).collect())
 }
 
@@ -110,7 +109,7 @@ fn activity(tenant: &Value) -> Vec<(&'static str, String)> {
     vec![
         ("traffic", format!("{} requests per second on {members}", request_rate(tenant))),
         ("throttled", format!("{throttled} requests on {members} since they started")),
-        ("last backup", if has_backups { last_backup(tenant) } else { "no scheduled backups".to_owned() }),
+        ("last full backup", if has_backups { last_backup(tenant) } else { "no scheduled backups".to_owned() }),
     ]
 }
 
@@ -165,8 +164,10 @@ fn access(tenant: &Value) -> String {
     let [certificate, host, port] =
         ["by_certificate", "by_name", "by_port"].map(|way| joined(&tenant["endpoints"][way]));
     let mut out = "\nClients can connect:\n".to_owned();
+    let bound = tenant["certificate_names"].as_array().into_iter().flatten();
+    let common_names = [&tenant["certificate"]].into_iter().chain(bound).map(text).collect::<Vec<_>>().join(" or ");
     let ways = [
-        (format!("with a client certificate whose common name is {}", text(&tenant["certificate"])), &certificate),
+        (format!("with a client certificate whose common name is {common_names}"), &certificate),
         ("by host name, if these names resolve to the members".to_owned(), &host),
         ("on the tenant's dedicated port".to_owned(), &port),
     ];
@@ -187,8 +188,7 @@ fn access(tenant: &Value) -> String {
         let _ = writeln!(out, "  --etcd-cafile=ca.crt --etcd-certfile={name}.crt --etcd-keyfile={name}.key");
         let _ = writeln!(
             out,
-            "{name}.crt must have the common name {}, and the members must run with --client-cert-auth.",
-            text(&tenant["certificate"])
+            "{name}.crt must have the common name {common_names}, and the members must run with --client-cert-auth."
         );
     }
     out

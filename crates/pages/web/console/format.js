@@ -30,6 +30,14 @@ export function exactSize(bytes) {
   return best ? `${best.number} ${best.name}` : `${bytes} B`;
 }
 
+/** A size in binary units if its quota is shown in those. @param {number} bytes @param {number} quota */
+export function sizeLike(bytes, quota) {
+  const unit = LIMIT_UNITS.find(([name, length]) => name.endsWith("iB") && bytes >= length);
+  if (!unit || !exactSize(quota).endsWith("iB")) return size(bytes);
+  const value = bytes / Number(unit[1]);
+  return `${value.toFixed(value < 10 ? 1 : 0)} ${unit[0]}`;
+}
+
 /** @param {number} number */
 export const whole = (number) => Math.round(number).toLocaleString("en");
 

@@ -28,6 +28,7 @@ import { hex, span } from "./format.js";
  * @property {string[]} admits
  * @property {Record<"requests_per_second" | "bytes_per_second" | "cpu_percent" | "watches", number>} limits
  * @property {string} [certificate] only in the response for one tenant
+ * @property {string[]} [certificate_names] likewise
  * @property {Record<"by_certificate" | "by_name" | "by_port", string[]>} [endpoints] likewise
  *
  * @typedef {Replica & { replicas: Map<string, Replica>, backupInterval: number }} Tenant a tenant in the whole cluster;
@@ -124,7 +125,7 @@ export function problems(tenant) {
   else if (quotaUsed(tenant) > NEARLY_FULL) found.push(`Nearly full: ${Math.floor(100 * quotaUsed(tenant))}% of the quota is used`);
   if (tenant.backup_trouble) found.push(`Backup failed: ${tenant.backup_trouble}`);
   const lag = tenant.backup?.lag_ms ?? 0;
-  if (lag > 2 * tenant.backupInterval + BACKUP_GRACE_MS) found.push(`Backup overdue: changes have waited for up to ${span(lag / 1000)}`);
+  if (lag > 2 * tenant.backupInterval + BACKUP_GRACE_MS) found.push(`Full backup overdue: changes have waited for up to ${span(lag / 1000)}`);
   return found;
 }
 

@@ -1,7 +1,7 @@
 import { el, follow, say, set } from "./common/dom.js";
 import { icon } from "./common/icons.js";
 import { runbookLine } from "./code.js";
-import { exactSize, rate, size, span, whole } from "./format.js";
+import { exactSize, rate, size, sizeLike, span, whole } from "./format.js";
 import { activity, askAll, gapNote, lastBackup, nameOf, problems, quotaUsed, reason, requestRate } from "./replicas.js";
 
 /**
@@ -101,7 +101,7 @@ function describe(tenant) {
     ["Created", moment(tenant.created_ms)],
   ]], ["Data", [
     ["Revision", whole(tenant.revision)],
-    ["Size", size(tenant.bytes)],
+    ["Size", sizeLike(tenant.bytes, quota)],
     ["Quota", quota ? `${exactSize(quota)} (${Math.floor(100 * quotaUsed(tenant))}% used)` : "none"],
   ]], ["Traffic on all members", [
     ["Requests", `${rate(requestRate(tenant))} per second`],
@@ -117,6 +117,7 @@ function describe(tenant) {
     ["By host name", urls(endpoints?.by_name)],
     ["By certificate", urls(endpoints?.by_certificate)],
     ["Common name", tenant.certificate ?? "–"],
+    ["Bound names", tenant.certificate_names?.join(", ") || "none"],
     ["Admits", tenant.admits.join(", ") || "no other tenant"],
   ]]];
 }
@@ -125,10 +126,10 @@ function describe(tenant) {
 function backups(tenant) {
   const { backup, backupInterval } = tenant;
   if (!backupInterval) return [["Schedule", "none (--backup-to is not set)"]];
-  const lag = backup?.lag_ms ? `waiting for up to ${span(backup.lag_ms / 1000)}` : "none";
+  const lag = backup?.lag_ms ? "due in the next full backup" : "none";
   return [
     ["Schedule", `every ${span(backupInterval / 1000)}, if the tenant has changed`],
-    ["Latest backup", backup?.taken_ms ? `${moment(backup.taken_ms)} (${lastBackup(tenant)})` : backup ? "none found" : "unknown"],
+    ["Latest full backup", backup?.taken_ms ? `${moment(backup.taken_ms)} (${lastBackup(tenant)})` : backup ? "none found" : "unknown"],
     ["Later changes", backup ? lag : "unknown"],
   ];
 }

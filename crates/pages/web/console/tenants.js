@@ -1,6 +1,6 @@
 import { el, follow, say, set } from "./common/dom.js";
 import { count } from "./common/words.js";
-import { exactSize, rate, size, whole } from "./format.js";
+import { exactSize, rate, sizeLike, whole } from "./format.js";
 import { activity, askAll, gapNote, lastBackup, problems, reason, requestRate } from "./replicas.js";
 import { createTenant } from "./tenant.js";
 
@@ -21,9 +21,9 @@ const COLUMNS = [
   ["Leader", (tenant) => tenant.leader ?? "–"],
   ["Port", (tenant) => `${tenant.port ?? "–"}`],
   ["Revision", (tenant) => whole(tenant.revision), (tenant) => tenant.revision],
-  ["Size", ({ bytes, quota_bytes: quota }) => size(bytes) + (quota ? ` of ${exactSize(quota)}` : ""), (tenant) => tenant.bytes],
+  ["Size", ({ bytes, quota_bytes: quota }) => sizeLike(bytes, quota) + (quota ? ` of ${exactSize(quota)}` : ""), (tenant) => tenant.bytes],
   ["Requests/s", (tenant) => rate(requestRate(tenant)), (tenant) => tenant.recent_requests],
-  ["Latest backup", lastBackup, ({ backup }) => (backup ? Number.MAX_SAFE_INTEGER - (backup.taken_ms ?? 0) : 0)],
+  ["Latest full backup", lastBackup, ({ backup }) => (backup ? Number.MAX_SAFE_INTEGER - (backup.taken_ms ?? 0) : 0)],
 ];
 
 /**

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { exactSize } from "../console/format.js";
+import { exactSize, sizeLike } from "../console/format.js";
 import { RUNBOOKS, splitAdvice } from "../console/runbooks.js";
 
 const source = path => readFileSync(join(import.meta.dirname, "../../..", path), "utf8");
@@ -26,4 +26,5 @@ test("the runbook is separated from the advice", () => {
 test("a quota is shown in the unit in which it is exact", () => {
   const quotas = [100 * 2 ** 30, 1000 * 2 ** 30, 1.5 * 2 ** 30, 1181116006, 1e11, 1300, 2 ** 30 + 1, 0];
   assert.deepEqual(quotas.map(exactSize), ["100 GiB", "1000 GiB", "1.5 GiB", "1.1 GiB", "100 GB", "1.3 kB", "1073741825 B", "0 B"]);
+  assert.deepEqual([2 ** 21, 2e6, 0].map((quota) => sizeLike(2e6, quota)), ["1.9 MiB", "2.0 MB", "2.0 MB"]);
 });

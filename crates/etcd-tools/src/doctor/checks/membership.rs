@@ -98,8 +98,10 @@ fn adopt(case: &Case<'_>, finding: &report::Finding, found: &mut Found) {
 
 const REGAIN_QUORUM: &str = "start the missing members with their existing data directories, and check the network \
                              between them. This recovers the cluster without data loss. As a last resort, if most \
-                             members have permanently lost their data, restore a backup or start one surviving member \
-                             with --force-new-cluster (for that start only)";
+                             members have permanently lost their data, create a new cluster from the survivors' \
+                             data with `kontiki recover`, or start one survivor with --force-new-cluster (for that \
+                             start only). If no member has survived, restore a backup, and then run `kontiki tenant \
+                             restore --all` for any tenants";
 const MAKE_ROOM: &str = "delete unneeded keys, compact (which discards all history) and defragment; or restart the \
                          members one at a time with a higher --quota-backend-bytes";
 
