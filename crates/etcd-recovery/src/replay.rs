@@ -180,6 +180,21 @@ impl<'c> Changes<'c> {
 
     /// Says exactly what was restored.
     pub fn describe(&self) -> String {
+        let access = if self.is_closed {
+            "Authentication is enabled.\n"
+        } else {
+            "Authentication is disabled: anyone who can connect can read and write all keys.\n"
+        };
+        self.describe_data(false) + access
+    }
+
+    /// The same for a tenant, which certificates may protect. `is_complete` says that no later change is known.
+    pub fn describe_tenant(&self, is_complete: bool) -> String {
+        let state = if self.is_closed { "enabled" } else { "disabled" };
+        format!("{}Authentication with the tenant's own users is {state}.\n", self.describe_data(is_complete))
+    }
+
+    fn describe_data(&self, is_complete: bool) -> String {
         let base = self.chain.base.name;
         let revision = self.revision;
         let when = |(moment, is_late)| format!("at {}{}", if is_late { "or before " } else { "" }, time::show(moment));
@@ -200,6 +215,9 @@ impl<'c> Changes<'c> {
             ),
             (Some(next), target) => writeln!(text, "This is {target}. The next revision was committed {}.", when(next)),
             (None, Target::Revision(_)) => Ok(()),
+            (None, Target::Latest | Target::Time(_)) if is_complete => {
+                writeln!(text, "The change log has every write that was made before this command started.")
+            }
             (None, Target::Latest | Target::Time(_)) => {
                 writeln!(text, "The change log ends here. Any later writes to the cluster are not restored.")
             }
@@ -212,10 +230,6 @@ impl<'c> Changes<'c> {
             ),
             None => writeln!(text, "Users, roles and leases are restored to the same point in time."),
         };
-        text + if self.is_closed {
-            "Authentication is enabled.\n"
-        } else {
-            "Authentication is disabled: anyone who can connect can read and write all keys.\n"
-        }
+        text
     }
 }

@@ -31,6 +31,7 @@ mod member;
 mod monitored;
 pub mod omissions;
 pub mod restore;
+pub mod revisions;
 pub mod settings;
 mod settings_writer;
 #[cfg(test)]

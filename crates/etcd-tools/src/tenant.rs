@@ -1,6 +1,7 @@
 //! `kontiki tenant`: creates, shows, changes, deletes and restores tenants.
 
 mod backups;
+mod live_source;
 mod omissions;
 mod restore;
 mod restore_all;

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use kontiki_backups::scheduler::Backoff;
 use kontiki_backups::time;
-use kontiki_store::tenants::{Host, OpenTenant, State};
+use kontiki_store::tenants::{ChangeLogAge, Host, OpenTenant, State};
 use kontiki_store::{Store, WatchStream};
 
 use super::directories::{Directories, Selected, branch_name};
@@ -87,6 +87,10 @@ struct Followed {
 struct Status {
     /// The state up to which nothing needs saving. `None` if only the destination can tell.
     settled: Option<Mark>,
+    /// The last time at which the tenant is known to have had no later state than that.
+    settled_at: Duration,
+    /// Every change from before this time can be restored. It stands still while a timeline waits for its backup.
+    restorable_at: Duration,
     activity: Activity,
     /// The timeline that is known to have a backup.
     based: Option<Timeline>,
@@ -202,7 +206,8 @@ impl ChangeLogs {
         let store = tenant.store()?;
         let first_stream = watch(&tenant, &log)?;
         let settled = Mark::of(&store, &log).ok().filter(|_| !tenant.is_observed_late);
-        let status = Mutex::new(Status { settled, ..Status::default() });
+        let now = process.now();
+        let status = Mutex::new(Status { settled, settled_at: now, restorable_at: now, ..Status::default() });
         let followed = Arc::new(Followed { tenant: tenant.clone(), log: Arc::clone(&log), status });
         let former = lock(&self.open).insert(tenant.id, followed);
         drop(former);
@@ -238,6 +243,8 @@ impl ChangeLogs {
                 if open.get(&followed.tenant.id).is_some_and(|now| Arc::ptr_eq(now, &followed)) {
                     open.remove(&followed.tenant.id);
                 }
+                drop(open);
+                host.note_change_log(followed.tenant.id, None);
                 continue;
             };
             if self.look_at(host, &followed, store, interval, is_stopping) {
@@ -280,9 +287,20 @@ impl ChangeLogs {
         let unsaved_since = (has_changes || awaits_backup).then(|| status.unsaved_since.unwrap_or(now));
         status.unsaved_since = unsaved_since;
         status.store = unsaved_since.filter(|since| now < *since + KEEP_OPEN_MAX).map(|_| store.clone());
-        let is_due = now >= status.due || is_filling || is_stopping;
+        if mark.is_some() && mark == status.settled {
+            status.settled_at = now;
+        }
+        if !awaits_backup {
+            status.restorable_at = status.settled_at;
+        }
+        let age = process.now().saturating_sub(status.restorable_at);
+        let report = may_write.then_some(ChangeLogAge { age, has_unsaved: unsaved_since.is_some() });
+        // A deleted or replaced tenant does not wait for the interval: it may be restored or purged at any moment.
+        let is_due = now >= status.due || is_filling || is_stopping || !is_serving;
         let is_ready = has_changes && is_due && !status.is_queued && !status.backoff.is_waiting(now);
         status.is_queued |= is_ready;
+        drop(status);
+        host.note_change_log(id, report);
         is_ready
     }
 
@@ -344,6 +362,7 @@ impl ChangeLogs {
             Ok(saved) => {
                 if saved.is_some() && !status.must_take_over {
                     status.settled = *saved;
+                    status.settled_at = began;
                     status.unsaved_since = None;
                 }
                 status.due = began.saturating_add(interval);

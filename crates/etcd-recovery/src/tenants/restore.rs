@@ -54,6 +54,11 @@ pub enum RestoreError {
         time::show(*.last_ms)
     )]
     SettingsExpired { later: String, oldest_ms: u64, earlier: String, last_ms: u64 },
+    #[error(
+        "--cluster {0} identifies a tenant, but this command expects the ID of the cluster that hosted the tenant. Omit \
+         --cluster. To choose among the tenant's backups, use --time, or pass a backup's full name with --backup"
+    )]
+    TenantAsCluster(String),
     #[error("{destination} has no saved tenant settings{which}")]
     NoSettings { destination: String, which: String },
     #[error("{problem}. To restore the last state before the unreadable file, use --revision {revision}")]
@@ -308,6 +313,10 @@ impl TenantPlan {
         let mut unreadable = Vec::new();
         let mut clusters = Vec::new();
         if let Some(text) = request.cluster {
+            // `backup list` shows such a value for the commands that read a single tenant's directory.
+            if listed.backups().any(|(directory, _)| is_named(&directory, text)) {
+                return Err(RestoreError::TenantAsCluster(text.to_owned()));
+            }
             let cluster = SavedCluster::choose(destination, Some(text), None, None)?;
             listed.retain_directories(|directory| cluster.settings.lists(directory.cluster));
             clusters.push(cluster);

@@ -9,6 +9,7 @@ use kontiki_cli::spool::SpoolFile;
 use kontiki_etcd_recovery::repository::{Backup, Repository, SNAPSHOT};
 use kontiki_etcd_recovery::save;
 use kontiki_etcd_recovery::tenants::restore::{RestoreError, RestorePoint, replay};
+use kontiki_etcd_recovery::tenants::revisions::highest_revision;
 use kontiki_etcd_recovery::tenants::{ChoiceError, Owner, TenantBackups};
 use kontiki_store::SnapshotFile;
 use kontiki_store::tenants::RestoredSettings;
@@ -42,18 +43,22 @@ pub fn failure(error: RestoreError) -> Failure {
     Failure::caused_by(error).advising(advice)
 }
 
-/// Replays the change log, if there is anything to replay, and makes a tenant of the result.
+/// Replays the change log, if there is anything to replay, and makes a tenant of the result. `is_complete` says that
+/// the change log is known to have all of the tenant's changes.
 pub fn restore(
     runtime: &Runtime,
     admin: &Admin,
     name: &str,
     point: &RestorePoint,
     restore: &Restore,
+    is_complete: bool,
 ) -> Result<Restored, Failure> {
     let changes = point.changes();
+    let bumped = |revision| with_full_bump(runtime, admin, name, point, restore, revision);
     with_file(&point.repository, &point.chain.base, |file| {
         let Some(mut changes) = changes else {
-            return Ok(Restored { tenant: runtime.block_on(admin.restore(name, file, restore))?, replayed: None });
+            let restore = bumped(point.chain.base.name.revision)?;
+            return Ok(Restored { tenant: runtime.block_on(admin.restore(name, file, &restore))?, replayed: None });
         };
         // The caller has verified the digest.
         let snapshot = SnapshotFile::open(file, false, &mut |_| ()).map_err(Failure::caused_by)?;
@@ -63,9 +68,30 @@ pub fn restore(
         let disk: Arc<dyn Disk> = Arc::new(RealDisk);
         let stream = replay(&snapshot, &mut changes, &disk, scratch.path()).map_err(Failure::caused_by)?;
         drop(scratch);
-        let tenant = runtime.block_on(admin.restore_stream(name, stream, restore))?;
-        Ok(Restored { tenant, replayed: Some(changes.describe()) })
+        let restore = bumped(changes.revision)?;
+        let tenant = runtime.block_on(admin.restore_stream(name, stream, &restore))?;
+        Ok(Restored { tenant, replayed: Some(changes.describe_tenant(is_complete)) })
     })
+}
+
+/// Makes `--bump-revision` count from the highest revision at the destination, instead of the restored `revision`.
+fn with_full_bump(
+    runtime: &Runtime,
+    admin: &Admin,
+    name: &str,
+    point: &RestorePoint,
+    restore: &Restore,
+    revision: i64,
+) -> Result<Restore, Failure> {
+    if restore.bump_revision == 0 {
+        return Ok(restore.clone());
+    }
+    let highest = highest_revision(&point.repository).map_err(Failure::caused_by)?;
+    // The member itself counts from the tenant that is replaced.
+    let replaced = runtime.block_on(admin.find(name))?.and_then(|tenant| tenant["revision"].as_i64());
+    let counted = revision.max(replaced.unwrap_or(0));
+    let behind = u64::try_from(highest.saturating_sub(counted)).unwrap_or(0);
+    Ok(Restore { bump_revision: restore.bump_revision.saturating_add(behind), ..restore.clone() })
 }
 
 /// Names the settings that a restored tenant has not got back.

@@ -21,6 +21,7 @@ use serde_json::Value;
 use tokio::runtime::Runtime;
 
 use super::backups;
+use super::live_source::{Coverage, plan_with_last_changes};
 use crate::restore_target::target_of;
 use crate::tenants::upload::Restore;
 use crate::tenants::{Admin, show};
@@ -160,7 +161,8 @@ pub fn run(
         target: replays.then_some(target),
         now: time::now(),
     };
-    let mut plan = TenantPlan::new(&destination, listed, &request).map_err(backups::failure)?;
+    let first_plan = TenantPlan::new(&destination, listed, &request);
+    let (mut plan, coverage) = plan_with_last_changes(runtime, admin, &destination, &request, first_plan)?;
     // Another tenant's backup is chosen only with --of or by its full name, which is a confirmation.
     restore.allows_other_tenant = asks_for_confirmation;
     if is_own_backup && replaced.is_none() {
@@ -173,7 +175,8 @@ pub fn run(
 
     let base = plan.point.chain.base.name;
     eprintln!("Restoring the backup taken at {} (revision {})", time::show(base.time), base.revision);
-    let restored = backups::restore(runtime, admin, name, &plan.point, &restore)?;
+    let is_complete = matches!(coverage, Coverage::Complete);
+    let restored = backups::restore(runtime, admin, name, &plan.point, &restore, is_complete)?;
     match restored.replayed {
         Some(description) => eprint!("{description}"),
         None if plan.point.has_changes() => eprintln!(
@@ -185,6 +188,7 @@ pub fn run(
         None if target != Target::Latest => eprintln!("The change log has no changes after this backup"),
         None => {}
     }
+    coverage.warn();
     restore.settings.iter().for_each(|settings| backups::warn_of_missing_settings(settings, &restored.tenant));
     show::warn_of_lenient_members(&restored.tenant);
     Ok(restored.tenant)

@@ -262,7 +262,7 @@ impl Restorer<'_> {
         let settings = self.settings_of(tenant);
         let restore =
             Restore { bump_revision: self.flags.bump_revision, settings: Some(settings.clone()), ..Restore::default() };
-        let restored = backups::restore(self.runtime, self.admin, &tenant.name, &point, &restore)?;
+        let restored = backups::restore(self.runtime, self.admin, &tenant.name, &point, &restore, false)?;
         if !self.has_identities {
             show::warn_of_lenient_members(&restored.tenant);
         }

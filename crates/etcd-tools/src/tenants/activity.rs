@@ -20,13 +20,7 @@ type Answers = BTreeMap<String, Value>;
 impl Admin {
     /// Gets a tenant, or the list if `path` is empty, and adds the field `all_members` to each tenant.
     pub async fn get_from_all(&self, path: &str) -> Result<Value, Failure> {
-        let began = Instant::now();
-        let mut answer = self.ask(Method::GET, path, &Value::Null).await?;
-        // Release 0.1.2 does not name the members, and neither does a cluster that has never had tenants.
-        let Some(own) = answer["member_id"].as_str().map(str::to_owned) else { return Ok(answer) };
-        let mut answers = self.ask_others(path, &answer, GRACE + 3 * began.elapsed()).await?;
-        answers.insert(own, answer.clone());
-        let missing = add_totals(&mut answer, &answers);
+        let (answer, missing) = self.get_totals(path).await?;
         if !missing.is_empty() {
             eprintln!(
                 "WARNING: no response from {}, so request counts and backup times may be incomplete",
@@ -34,6 +28,18 @@ impl Admin {
             );
         }
         Ok(answer)
+    }
+
+    /// The same, but returns the names of the members that have not responded instead of printing them.
+    pub async fn get_totals(&self, path: &str) -> Result<(Value, Vec<String>), Failure> {
+        let began = Instant::now();
+        let mut answer = self.ask(Method::GET, path, &Value::Null).await?;
+        // Release 0.1.2 does not name the members, and neither does a cluster that has never had tenants.
+        let Some(own) = answer["member_id"].as_str().map(str::to_owned) else { return Ok((answer, Vec::new())) };
+        let mut answers = self.ask_others(path, &answer, GRACE + 3 * began.elapsed()).await?;
+        answers.insert(own, answer.clone());
+        let missing = add_totals(&mut answer, &answers);
+        Ok((answer, missing))
     }
 
     async fn ask_others(&self, path: &str, first: &Value, timeout: Duration) -> Result<Answers, Failure> {
@@ -96,6 +102,7 @@ fn add_totals(answer: &mut Value, answers: &Answers) -> Vec<String> {
 /// `replicas` has each member's name and its view of one tenant.
 fn totals(replicas: &[(&str, &Value)], missing: &[String]) -> Value {
     let sum = |field: &str| replicas.iter().filter_map(|(_, replica)| replica[field].as_u64()).sum::<u64>();
+    let highest = |field: &str| replicas.iter().filter_map(|(_, replica)| replica[field].as_u64()).max();
     let by_member = |field: &str| -> BTreeMap<&str, &str> {
         replicas.iter().filter_map(|(name, replica)| Some((*name, replica[field].as_str()?))).collect()
     };
@@ -107,6 +114,8 @@ fn totals(replicas: &[(&str, &Value)], missing: &[String]) -> Value {
         "open": replicas.iter().any(|(_, replica)| replica["open"] == true),
         "moving": replicas.iter().any(|(_, replica)| replica["moving"] == true),
         "backup": backups.max_by_key(|backup| backup["taken_ms"].as_u64()),
+        "revision": highest("revision"),
+        "change_log_age_ms": highest("change_log_age_ms"),
         "troubles": by_member("trouble"),
         "backup_troubles": by_member("backup_trouble"),
         "missing_members": missing,

@@ -25,7 +25,7 @@ const PIECE_BYTES: u64 = 256 << 10;
 type Pieces = Box<dyn Iterator<Item = io::Result<Bytes>> + Send>;
 
 /// What a restore does beside creating the tenant.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Restore {
     /// Replaces a tenant of the same name, which is then kept for this long.
     pub replace: Option<Duration>,

@@ -8,6 +8,7 @@ mod cpu;
 mod data;
 mod identity;
 mod isolation;
+mod last_changes;
 mod lifecycle;
 mod memory;
 mod monitoring;

@@ -45,14 +45,14 @@ fn saved<'a>(settings: &'a Value, name: &str) -> &'a Value {
 }
 
 /// The standard error of a command that succeeds.
-fn warnings(site: &Site, line: &str) -> String {
+pub(super) fn warnings(site: &Site, line: &str) -> String {
     let (status, _, error) = run(site.cluster.directory(), &site.words(line));
     assert!(status.success(), "{line}: {error}");
     error
 }
 
 /// A moment between the commands before and after the call. Changes of users are stamped a little late.
-async fn moment() -> String {
+pub(super) async fn moment() -> String {
     tokio::time::sleep(Duration::from_secs(1)).await;
     let now = format!("{:.3}", jiff::Timestamp::now());
     tokio::time::sleep(Duration::from_millis(10)).await;

@@ -102,6 +102,12 @@ fn each(text: &mut Text, tenants: &[Usage], listed: Listed, has_backups: bool) {
         family(text, "kontiki_tenant_backup_last_success_timestamp_seconds", &saved, |tenant| {
             seconds(tenant.backup.and_then(|age| age.taken_ms))
         });
+        let unsaved_ms: Figure = |tenant| {
+            let log = tenant.change_log.filter(|log| log.has_unsaved);
+            log.map_or(0, |log| u64::try_from(log.age.as_millis()).unwrap_or(u64::MAX))
+        };
+        let behind = highest(tenants, most, unsaved_ms);
+        family(text, "kontiki_tenant_change_log_lag_seconds", &behind, |tenant| seconds(Some(unsaved_ms(tenant))));
     }
 }
 

@@ -26,6 +26,9 @@ pub(super) fn add(server: &Server, host: &Host, answer: &mut Value) {
 fn add_backup(host: &Host, tenant: &mut Value, interval_ms: u64) {
     let id = tenant["id"].as_str().and_then(|id| u64::from_str_radix(id, 16).ok());
     let record = id.and_then(|id| host.record(id)).filter(|_| interval_ms > 0);
-    let backup = record.and_then(|record| host.usage(record).backup);
+    let usage = record.map(|record| host.usage(record));
+    let change_log = usage.as_ref().and_then(|usage| usage.change_log);
+    tenant["change_log_age_ms"] = change_log.map(|log| u64::try_from(log.age.as_millis()).unwrap_or(u64::MAX)).into();
+    let backup = usage.and_then(|usage| usage.backup);
     tenant["backup"] = backup.map(|age| json!({ "taken_ms": age.taken_ms, "lag_ms": age.lag_ms })).into();
 }

@@ -84,4 +84,4 @@ pub use site::{MEMORY_BYTES_DEFAULT, Spawn, Template};
 pub use slot::Replica;
 pub use tenancy::Tenants;
 pub(crate) use tenancy::{Router, attach};
-pub use usage::{DiskCondition, Usage};
+pub use usage::{ChangeLogAge, DiskCondition, Usage};

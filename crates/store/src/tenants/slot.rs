@@ -122,6 +122,8 @@ pub(super) struct Shared {
     /// [`Replica::requests`] when [`Replica::recent_requests`] was last computed.
     pub counted_requests: u64,
     pub backups: BackupTracker,
+    /// If this member writes the change log: the time up to which it is complete, and whether later changes wait.
+    pub change_log: Option<(Duration, bool)>,
 }
 
 /// A tenant at this member.

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
 use super::backup_age::{BackupAge, BackupSurvey, Position};
 use super::host::Host;
@@ -22,6 +23,17 @@ pub struct Usage {
     pub quota_bytes: u64,
     /// `None` if another member is responsible for its backups. Meaningless on a member without scheduled backups.
     pub backup: Option<BackupAge>,
+    /// `None` while it is dormant, and if another member writes its change log.
+    pub change_log: Option<ChangeLogAge>,
+}
+
+/// How far a tenant's change log is behind.
+#[derive(Clone, Copy, Debug)]
+pub struct ChangeLogAge {
+    /// Every change that is older than this can be restored.
+    pub age: Duration,
+    /// Whether the member knows of later changes.
+    pub has_unsaved: bool,
 }
 
 /// What is wrong with the disk that holds the tenants.
@@ -43,13 +55,24 @@ impl Host {
     pub fn usage(&self, record: Arc<Record>) -> Usage {
         let quota_bytes = self.quota(&record);
         let Some(slot) = self.slot(record.id) else {
-            return Usage { record, replica: Replica::default(), quota_bytes, backup: None };
+            return Usage { record, replica: Replica::default(), quota_bytes, backup: None, change_log: None };
         };
         let now_ms = self.site.environment.clock.time_of_day_ms();
         let shared = slot.shared();
         let backup = shared.backups.age(position(&shared.replica), record.created_ms, now_ms);
         let backup = backup.filter(|_| record.state == State::Serving);
-        Usage { record, replica: shared.replica.clone(), quota_bytes, backup }
+        let change_log = shared
+            .change_log
+            .map(|(until, has_unsaved)| ChangeLogAge { age: self.site.now().saturating_sub(until), has_unsaved });
+        Usage { record, replica: shared.replica.clone(), quota_bytes, backup, change_log }
+    }
+
+    /// Sets [`Usage::change_log`]. The age keeps growing, so a writer that hangs does not look current.
+    pub fn note_change_log(&self, id: u64, report: Option<ChangeLogAge>) {
+        let progress = report.map(|report| (self.site.now().saturating_sub(report.age), report.has_unsaved));
+        if let Some(slot) = self.slot(id) {
+            slot.shared().change_log = progress;
+        }
     }
 
     /// Records what the backup scheduler has found, for the metrics and the tenant API.

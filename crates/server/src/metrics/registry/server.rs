@@ -367,15 +367,24 @@ pub(super) static OURS: &[MetricFamily] = &[
         "kontiki_tenant_backup_lag_seconds",
         Gauge,
         &["tenant"],
-        "Upper bound on how long a tenant's changes have been waiting for a scheduled backup, or 0 if the latest \
-         backup is current. Reported by the member that backs up the tenant, for the ten tenants with the highest \
-         lag, or for all tenants with ?tenants=all.",
+        "Upper bound on how long a tenant's changes have been waiting for the next full backup, or 0 if the latest \
+         full backup is current. The change log normally has these changes already; see \
+         kontiki_tenant_change_log_lag_seconds. Reported by the member that backs up the tenant, for the ten tenants \
+         with the highest lag, or for all tenants with ?tenants=all.",
+    ),
+    same(
+        "kontiki_tenant_change_log_lag_seconds",
+        Gauge,
+        &["tenant"],
+        "Upper bound on how long a tenant's changes have been waiting to be written to its change log. Reported by \
+         the member that writes the change log, only for open tenants with unsaved changes. At most ten tenants are \
+         reported without ?tenants=all.",
     ),
     same(
         "kontiki_tenant_backup_last_success_timestamp_seconds",
         Gauge,
         &["tenant"],
-        "Unix time of a tenant's latest scheduled backup, or 0 if none is known, for the same tenants as \
+        "Unix time of a tenant's latest scheduled full backup, or 0 if none is known, for the same tenants as \
          kontiki_tenant_backup_lag_seconds.",
     ),
     same(
