@@ -229,6 +229,8 @@ impl Visit {
             restores::check_settings(&mut self.world.lock(), &restored, &settings, &header);
             return Some(());
         };
+        // Under a free name, the snapshot would become a new tenant, whose values the checks would take for foreign ones.
+        self.host.find(&name).await.ok()?;
         let is_fenced = self.host.has_fences();
         let replace = Replace::Keeping(Duration::from_secs(self.random.below(3) * 5));
         // The name may have passed to another customer meanwhile, and the member must then reject the snapshot.
