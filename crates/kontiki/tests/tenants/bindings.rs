@@ -13,6 +13,7 @@ fn a_name_that_is_bound_again_does_not_bring_its_old_certificates() {
     let secured = Secured::start(1, &[STRICT]);
     let site = &secured.site;
     secured.issue("first", "apiserver");
+    secured.issue("former", "kontiki-tenant:shop");
     create(&secured, "shop", "--bind apiserver");
     site.told("tenant set shop --unbind apiserver");
     site.told("tenant set shop --bind apiserver");
@@ -24,6 +25,9 @@ fn a_name_that_is_bound_again_does_not_bring_its_old_certificates() {
     secured.issue("second", "apiserver");
     assert_eq!(secured.told("second", OWNER), "shop");
     secured.refuses("first", OWNER, "was issued before its common name");
+    site.told("tenant set shop --bind mover --certificates-since any");
+    secured.refuses("first", OWNER, "was issued before its common name");
+    secured.refuses("former", OWNER, "issue a new certificate");
 
     site.told("tenant set shop --certificates-since now");
     secured.refuses("second", OWNER, "has been revoked");
@@ -55,6 +59,24 @@ fn the_doctor_explains_that_the_default_tenant_is_closed() {
     let secured = Secured::start(1, &[STRICT, "--require-tenant"]);
     let (_, report, _) = run(secured.site.cluster.directory(), &secured.site.words("doctor -w json"));
     assert!(report.contains("the default tenant is closed"), "{report}");
+}
+
+#[test]
+fn a_tenant_that_is_not_restored_does_not_pass_on_its_certificates() {
+    let directory = tempfile::tempdir().unwrap();
+    let from = directory.path().display();
+    let mut secured = Secured::start(1, &[STRICT, &format!("--backup-to={from}"), OFTEN]);
+    secured.issue("former", "kontiki-tenant:left");
+    create(&secured, "left", "");
+    create(&secured, "shop", "--bind marker");
+    until_settings(directory.path(), |settings| settings["identities"]["bindings"]["marker"].is_object());
+    until_saved(&secured.site, directory.path(), "shop");
+    secured.site.cluster.kill(0);
+    std::fs::remove_dir_all(secured.site.cluster.data_dir(0)).unwrap();
+    secured.start_all();
+    warnings(&secured, &format!("tenant restore --all --from {from} --except left"));
+    create(&secured, "left", "");
+    secured.refuses("former", OWNER, "issue a new certificate");
 }
 
 #[tokio::test(flavor = "multi_thread")]

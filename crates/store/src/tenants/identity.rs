@@ -193,11 +193,14 @@ impl Plan {
                 // The certificates that exist belong to another customer.
                 Some(before) => now_ms.max(before.since_ms),
             };
+            // Binding one name with its old certificates must not revive the old certificates of the others.
+            let is_bystander = change.newly_bound().is_some_and(|names| !names.contains(name));
+            let floor_ms = if is_bystander { default_since_ms } else { 0 };
             let binding = Binding {
                 tenant: record.name.clone(),
                 lineage: lineage(record.id),
                 is_revoked: !wanted.contains(name),
-                since_ms: change.since_ms.unwrap_or(default_since_ms),
+                since_ms: change.since_ms.unwrap_or(default_since_ms).max(floor_ms),
             };
             let key = Key::Certificate(name.clone());
             self.expect(&key, known.map_or(0, |(_, revision)| *revision));
@@ -219,7 +222,7 @@ impl Plan {
         now_ms: u64,
     ) -> Result<(), TenantError> {
         let mut revokes = self.change_bindings(catalog, record, change, now_ms)?;
-        if let Some(since_ms) = change.since_ms {
+        if let Some(since_ms) = change.since_for_name(catalog, &record.name) {
             let history = NameHistory::beginning(lineage(record.id), since_ms);
             revokes |= self.write_history(catalog, &record.name, &history) && since_ms > 0;
         }
@@ -265,6 +268,16 @@ pub(super) struct CertificateChange<'a> {
 }
 
 impl CertificateChange<'_> {
+    fn newly_bound(&self) -> Option<&BTreeSet<String>> {
+        self.bind.filter(|names| !names.is_empty())
+    }
+
+    /// The new start time for `kontiki-tenant:NAME` certificates. A change that binds a name never makes it earlier.
+    pub fn since_for_name(&self, catalog: &Catalog, name: &str) -> Option<u64> {
+        let changed_ms = catalog.name_histories.get(name).map_or(0, |(history, _)| history.changed_ms());
+        self.since_ms.filter(|since_ms| self.newly_bound().is_none() || *since_ms >= changed_ms)
+    }
+
     fn keeps_names(&self) -> bool {
         self.names.is_none() && self.bind.is_none() && self.unbind.is_none()
     }
@@ -337,9 +350,14 @@ impl Host {
     #[must_use]
     pub fn identities(&self) -> Identities {
         let catalog = self.catalog();
+        // A name's first holder has no history. If that tenant is not restored, the next one must not get its
+        // certificates.
+        let first = |(name, id): (&String, &u64)| (name.clone(), NameHistory::beginning(lineage(*id), 0));
+        let mut name_histories: BTreeMap<_, _> = catalog.names.iter().map(first).collect();
+        name_histories.extend(catalog.name_histories.iter().map(|(name, (it, _))| (name.clone(), it.clone())));
         Identities {
             bindings: catalog.bindings.iter().map(|(name, (it, _))| (name.clone(), it.clone())).collect(),
-            name_histories: catalog.name_histories.iter().map(|(name, (it, _))| (name.clone(), it.clone())).collect(),
+            name_histories,
         }
     }
 
