@@ -153,12 +153,15 @@ fn compare(point: &RestorePoint, request: &Request<'_>, tenant: &Value, progress
 }
 
 impl Coverage {
-    /// Prints the warning, if there is one.
-    pub fn warn(&self) {
+    /// Prints the warning, if there is one. `replaced_backup` names the backup if its tenant has just been replaced.
+    pub fn warn(&self, replaced_backup: Option<String>) {
         if let Coverage::Incomplete(problem) = self {
+            let how = replaced_backup.map_or(String::new(), |backup| {
+                format!(". Add `--backup {backup}`, or the command would use the backups of the replacement")
+            });
             eprintln!(
                 "WARNING: {problem}. The original tenant still has these changes. Check its backups with `kontiki \
-                 backup list`, and repeat the restore once they have caught up"
+                 backup list`, and repeat the restore once they have caught up{how}"
             );
         }
     }

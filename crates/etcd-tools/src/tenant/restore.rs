@@ -188,7 +188,8 @@ pub fn run(
         None if target != Target::Latest => eprintln!("The change log has no changes after this backup"),
         None => {}
     }
-    coverage.warn();
+    let is_replaced = replaced.as_ref().is_some_and(|it| it.id == plan.point.repository.name.cluster);
+    coverage.warn(is_replaced.then(|| base.to_string()));
     restore.settings.iter().for_each(|settings| backups::warn_of_missing_settings(settings, &restored.tenant));
     show::warn_of_lenient_members(&restored.tenant);
     Ok(restored.tenant)
