@@ -204,7 +204,6 @@ async fn send_long(
     answer: LongRange,
     respond: SendResponse<Bytes>,
 ) -> Code {
-    let counters = server.metrics.call(method);
     let Ok(mut responses) = ResponseStream::open(respond) else { return Code::Cancelled };
     if let Some(memory) = server.memory() {
         responses.charge_to(&memory.responses, memory.eviction());
@@ -212,13 +211,14 @@ async fn send_long(
     let (asked, timeout) = (Arc::clone(server), terms.timeout.map(|timeout| timeout.saturating_sub(began.elapsed())));
     let sending = server.spawn(async move {
         let result = within(timeout, answer.send(&asked, &mut responses)).await;
+        // This task counts the bytes, because the call is dropped if the client leaves as soon as it has the response.
+        if let Ok(bytes) = &result {
+            asked.metrics.call(method).sent(1, *bytes);
+        }
         responses.finish(result.as_ref().map(|_| ()).map_err(Status::clone));
         result
     });
     let result = sending.await.unwrap_or_else(|_| Err(Status::internal("internal error while sending the response")));
-    if let Ok(bytes) = &result {
-        counters.sent(1, *bytes);
-    }
     let code = result.as_ref().map_or_else(Status::code, |_| Code::Ok);
     server.done(method, code, began);
     code
