@@ -1,5 +1,6 @@
 //! The state that all calls share: the store, the settings, the counters.
 
+mod apart;
 mod ceilings;
 pub(crate) mod hashes;
 pub(crate) mod memory;
@@ -15,13 +16,11 @@ use std::time::{Duration, Instant};
 use kontiki_api::rpc::ResponseHeader;
 use kontiki_etcd_health::facts::Facts;
 use kontiki_kv::{Failure, Proposer};
-use kontiki_store::tenants::Breadth;
-use kontiki_store::{Caller, Leadership, Store, StoreError};
+use kontiki_store::{Caller, Leadership, Store};
 use tokio::sync::watch;
 use tonic::{Code, Status};
 
 use self::hashes::Hashes;
-use self::memory::Reservation;
 use self::turns::Turns;
 use crate::errors;
 use crate::grpc::Metadata;
@@ -30,7 +29,7 @@ use crate::methods::{METHODS, Method, MethodInfo};
 use crate::metrics::Metrics;
 use crate::options::{Console, Feature, Versions};
 use crate::origins::Origins;
-use crate::share::{Lane, Mode};
+use crate::share::Mode;
 use crate::tenant_status::TenantStatus;
 use crate::traces::Traces;
 use crate::traffic::Traffic;
@@ -133,42 +132,6 @@ impl Server {
             self.store.read_failed(error);
         }
         errors::read(failure)
-    }
-
-    /// Runs a long read on a thread that serves no requests.
-    pub(crate) async fn apart<T: Send + 'static>(
-        &self,
-        read: impl FnOnce() -> Result<T, Failure> + Send + 'static,
-    ) -> Result<T, Status> {
-        self.apart_with(Breadth::Wide, &mut Reservation::default(), read).await
-    }
-
-    /// The same for a read whose result needs a reservation. That is taken when the read may begin.
-    pub(crate) async fn apart_with<T: Send + 'static>(
-        &self,
-        breadth: Breadth,
-        reservation: &mut Reservation,
-        read: impl FnOnce() -> Result<T, Failure> + Send + 'static,
-    ) -> Result<T, Status> {
-        let lane = Lane::of(breadth);
-        let scope = self.tenant.clone();
-        let turn = match &scope {
-            Some(scope) => scope.share.background_turn(breadth).await,
-            None => None,
-        };
-        reservation.take(self).await?;
-        let read = move || {
-            let Some(scope) = scope else { return read() };
-            let _turn = turn; // lasts until the read ends, even if the client does not wait for it
-            let result = scope.share.run_long(lane, read);
-            // Dormancy would cancel the debt.
-            scope.tenant.keep_open_for(scope.share.debt(lane));
-            result
-        };
-        match tokio::task::spawn_blocking(read).await {
-            Ok(result) => result.map_err(|failure| self.read_failed(failure)),
-            Err(_) => Err(errors::store(StoreError::Stopped)),
-        }
     }
 
     /// Runs a part of a call on a task of its own, within the share of its tenant.

@@ -1,0 +1,49 @@
+//! Long reads, which run on background threads.
+
+use kontiki_kv::Failure;
+use kontiki_store::StoreError;
+use kontiki_store::tenants::Breadth;
+use tonic::Status;
+
+use super::Server;
+use super::memory::Reservation;
+use crate::errors;
+use crate::share::Lane;
+
+impl Server {
+    /// Runs a long read on a thread that serves no requests.
+    pub(crate) async fn apart<T: Send + 'static>(
+        &self,
+        read: impl FnOnce() -> Result<T, Failure> + Send + 'static,
+    ) -> Result<T, Status> {
+        self.apart_with(Breadth::Wide, &mut Reservation::default(), read).await
+    }
+
+    /// The same for a read whose result needs a reservation. That is taken when the read may begin.
+    pub(crate) async fn apart_with<T: Send + 'static>(
+        &self,
+        breadth: Breadth,
+        reservation: &mut Reservation,
+        read: impl FnOnce() -> Result<T, Failure> + Send + 'static,
+    ) -> Result<T, Status> {
+        let lane = Lane::of(breadth);
+        let scope = self.tenant.clone();
+        let turn = match &scope {
+            Some(scope) => scope.share.background_turn(breadth).await,
+            None => None,
+        };
+        reservation.take(self).await?;
+        let read = move || {
+            let Some(scope) = scope else { return read() };
+            let _turn = turn; // lasts until the read ends, even if the client does not wait for it
+            let result = scope.share.run_long(lane, read);
+            // Dormancy would cancel the debt.
+            scope.tenant.keep_open_for(scope.share.debt(lane));
+            result
+        };
+        match tokio::task::spawn_blocking(read).await {
+            Ok(result) => result.map_err(|failure| self.read_failed(failure)),
+            Err(_) => Err(errors::store(StoreError::Stopped)),
+        }
+    }
+}
