@@ -15,7 +15,8 @@ const NO_SPACE_HINT: &str = "The storage quota is exceeded or a disk is full. Fr
                              docs/etcd/runbooks/disk-full.md";
 const TENANT_NO_SPACE_HINT: &str = "The tenant's storage quota is exceeded or a disk is full. Delete keys and compact \
                                     the history, or raise the quota with `kontiki tenant set NAME --quota SIZE`. Writes \
-                                    resume automatically once 10% of the quota is free. See docs/etcd/tenants/limits.md";
+                                    resume automatically once 10% of the quota is free. See \
+                                    docs/etcd/runbooks/disk-full.md";
 
 /// The text of a failed call: the server's message or, if the connection failed, what happened to it.
 pub fn describe(status: &tonic::Status, endpoint: &str) -> String {

@@ -29,8 +29,8 @@ pub fn with_notice<T>(response: tonic::Response<T>) -> tonic::Response<T> {
 pub fn warn_of_missing_tenants() {
     eprintln!(
         "WARNING: this snapshot contains only the default tenant. The cluster's other tenants are not included. Save \
-         each of them with `kontiki snapshot save --tenant NAME`, or start the members with --backup-to, whose backups \
-         `kontiki tenant restore --all` restores"
+         each of them with `kontiki snapshot save --tenant NAME`, or enable scheduled backups with --backup-to and \
+         restore them with `kontiki tenant restore --all`"
     );
 }
 
