@@ -34,7 +34,9 @@ pub fn until_saved(site: &Site, destination: &Path, tenant: &str) {
 /// Waits until the newest saved settings meet a condition.
 pub fn until_settings(destination: &Path, are_saved: impl Fn(&Value) -> bool) {
     until("the settings are saved", || {
-        let newest = files(&destination.join("tenant-settings")).pop();
+        // A file that is still being written would be lost if the caller killed the member.
+        let is_whole = |file: &PathBuf| file.extension().is_none_or(|extension| extension != "part");
+        let newest = files(&destination.join("tenant-settings")).into_iter().rfind(is_whole);
         let text = newest.and_then(|file| std::fs::read_to_string(file).ok()).unwrap_or_default();
         text.lines().nth(1).and_then(|line| serde_json::from_str(line).ok()).is_some_and(|saved| are_saved(&saved))
     });
