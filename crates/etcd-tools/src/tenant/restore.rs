@@ -64,8 +64,7 @@ pub struct RestoreFlags {
     /// Recover to this revision
     #[arg(long, value_name = "N", requires = "from", conflicts_with = "time", value_parser = clap::value_parser!(i64).range(1..))]
     revision: Option<i64>,
-    /// Replay the entire change log. This is the default, except with --backup and when a tenant is replaced with its
-    /// own backup
+    /// Replay the entire change log. This is the default, except with --backup or --replace
     #[arg(long, requires = "from", conflicts_with_all = ["time", "revision"])]
     latest: bool,
     /// Replace an existing tenant, taking over its name, port and settings. The replaced tenant is deleted, and can be
@@ -150,7 +149,7 @@ pub fn run(
         backups::mention_unfinished(&listed);
     }
     // Replaying all changes of a running tenant would repeat the very writes that the restore is meant to undo.
-    let stops_at_backup = flags.backup.is_some() || is_own_backup && replaced.is_some();
+    let stops_at_backup = flags.backup.is_some() || flags.replace;
     let replays = flags.latest || target != Target::Latest || !stops_at_backup;
     let request = Request {
         name: source,
