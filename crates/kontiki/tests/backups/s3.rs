@@ -168,7 +168,7 @@ async fn all_tenants_are_restored_from_an_encrypted_bucket() {
     command(&lost, "tenant create shop --watches 7", &[]).unwrap();
     let from = ["--from", PLACE, "--s3-endpoint", &mock.endpoint, &key];
     let is_restorable = |value: &str| {
-        command(&lost, "tenant restore trial --of shop --replace --keep 0s", &from).ok()?;
+        command(&lost, "tenant restore trial --of shop --replace --latest --keep 0s", &from).ok()?;
         command(&lost, "ctl --tenant trial get key", &[]).ok().filter(|text| text.contains(value))
     };
     for value in ["first", "second"] {
