@@ -178,6 +178,12 @@ impl<'c> Changes<'c> {
         Ok(())
     }
 
+    /// False if the change log does not record when some users, roles or leases changed.
+    #[must_use]
+    pub fn has_exact_accounts(&self) -> bool {
+        self.unrecorded.is_none()
+    }
+
     /// Says exactly what was restored.
     pub fn describe(&self) -> String {
         let access = if self.is_closed {

@@ -77,7 +77,9 @@ fn leader(tenant: &Value) -> &str {
 const TITLES: [&str; 6] = ["name", "id", "state", "leader", "revision", "size"];
 
 fn row(tenant: &Value) -> Vec<String> {
-    let (name, id, size) = (text(&tenant["name"]), text(&tenant["id"]), gotext::size(number(&tenant["bytes"])));
+    let name = text(&tenant["name"]);
+    let id = text(&tenant["id"]);
+    let size = gotext::size(number(&tenant["bytes"]));
     vec![name.into(), id.into(), state(tenant), leader(tenant).into(), tenant["revision"].to_string(), size]
 }
 

@@ -95,7 +95,7 @@ fn read(
             bytes.extend_from_slice(&blob.bytes);
         }
         snapshot = SnapshotFile::in_memory(bytes.into(), Path::new(name)).expect("a replay yields an intact snapshot");
-        claims_roles = !changes.describe().contains("does not record when users");
+        claims_roles = changes.has_exact_accounts();
     }
     let mut roles = BTreeSet::new();
     let mut has_auth = false;
