@@ -6,10 +6,12 @@
 //!
 //! This crate is internal to the program `kontiki`: its items can change in any version.
 
+pub mod duty;
 mod judge;
 mod observation;
 pub mod runbooks;
 mod size;
+mod span;
 #[cfg(test)]
 mod tests;
 
@@ -17,3 +19,4 @@ pub use judge::{ClusterHealth, Remedy, State, judge};
 pub use observation::{Condition, Group, Member, Observation, Trouble};
 pub use runbooks::Product;
 pub use size::{exact_size, size};
+pub use span::span;
