@@ -2,5 +2,6 @@
 
 pub(crate) mod lag;
 pub(crate) mod room;
+pub(crate) mod scrub_progress;
 pub(crate) mod scrubbing;
 pub(crate) mod stall;

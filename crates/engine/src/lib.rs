@@ -148,6 +148,7 @@ mod split_brain;
 mod table;
 mod transfer;
 
+pub use disk::scrub_progress::ScrubProgress;
 pub use engine::Engine;
 pub use engine::lifecycle::is_tombstone;
 pub use engine::start::GroupStart;

@@ -9,6 +9,7 @@ use std::time::Duration;
 use kontiki_log::Log;
 use kontiki_raft::GroupId;
 
+use crate::disk::scrub_progress::ScrubMonitor;
 use crate::machine::ScrubStateJob;
 use crate::outbox::{Scrub, Scrubbed};
 use crate::settings::Settings;
@@ -17,6 +18,8 @@ use crate::settings::Settings;
 const PAUSE_MIN: Duration = Duration::from_millis(500);
 /// Longest pause, so that a small amount of data is read more than once a day.
 const PAUSE_MAX: Duration = Duration::from_secs(60);
+/// A part that takes longer has waited for the disk. Charging all of that as CPU time would suspend the scrub for hours.
+const CHARGED_MAX: Duration = Duration::from_secs(2);
 
 /// The schedule of an engine's scrub.
 #[derive(Debug)]
@@ -29,13 +32,21 @@ pub struct Scrubbing {
     last_group: Option<GroupId>,
     /// The log keeps its own pace, however many states there are.
     log_due: Duration,
+    pub(crate) monitor: ScrubMonitor,
 }
 
 impl Scrubbing {
     /// The first part begins after a short pause.
     #[must_use]
     pub fn new(now: Duration) -> Scrubbing {
-        Scrubbing { due: now + PAUSE_MIN, running: false, state_is_next: false, last_group: None, log_due: now }
+        Scrubbing {
+            due: now + PAUSE_MIN,
+            running: false,
+            state_is_next: false,
+            last_group: None,
+            log_due: now,
+            monitor: ScrubMonitor::new(now + PAUSE_MIN),
+        }
     }
 
     /// True if the next part should begin.
@@ -64,6 +75,9 @@ impl Scrubbing {
         };
         self.running = job.is_some();
         self.due = now + PAUSE_MIN;
+        if job.is_none() {
+            self.monitor.progressed(now, self.due);
+        }
         job
     }
 
@@ -88,13 +102,14 @@ impl Scrubbing {
             self.log_due = now + pause(settings, took, bytes, total);
         }
         self.due = now + pause(settings, took, bytes, total.saturating_mul(groups.max(1) as u64));
+        self.monitor.progressed(now, self.due);
     }
 }
 
 /// The pause after a part of `bytes` bytes that took `took`, if there are `total` bytes to read in a round.
 fn pause(settings: &Settings, took: Duration, bytes: u64, total: u64) -> Duration {
     let permille = settings.scrub_cpu_permille.clamp(1, 1000);
-    let for_others = took * (1000 - permille) / permille;
+    let for_others = took.min(CHARGED_MAX) * (1000 - permille) / permille;
     let share = if total == 0 { 0.0 } else { (bytes as f64 / total as f64).min(1.0) };
     for_others.max(settings.scrub_round.mul_f64(share).clamp(PAUSE_MIN, PAUSE_MAX))
 }
@@ -108,6 +123,7 @@ mod tests {
         let settings = Settings::default();
         let second = Duration::from_secs(1);
         assert_eq!(pause(&settings, 2 * second, 1 << 20, 1 << 20), 98 * second, "2 % of a core");
+        assert_eq!(pause(&settings, 600 * second, 1 << 20, 1 << 20), 98 * second, "after a stalled read");
         let few = pause(&settings, Duration::from_millis(1), 1 << 20, 2 << 30);
         assert!(few * 2_048 <= settings.scrub_round + second, "{few:?} for each of 2,048 parts");
         assert_eq!(pause(&settings, Duration::ZERO, 0, 0), PAUSE_MIN);

@@ -7,6 +7,7 @@ use kontiki_log::Gap;
 use kontiki_raft::{ChangeRefusal, GroupId, NodeId, Ticket};
 use kontiki_transport::Frame;
 
+use crate::disk::scrub_progress::{ScrubMonitor, ScrubProgress};
 use crate::engine::Engine;
 use crate::engine::start::Started;
 use crate::error::{Corruption, EngineError, MachineError};
@@ -253,6 +254,16 @@ impl<S: StateMachine> Engine<S> {
         if let Some(machine) = self.machine_mut(id) {
             machine.membership_answered(change, ChangeOutcome::Refused(ChangeRefusal::NotLeader(None)));
         }
+    }
+
+    /// The progress of the background scrub. `None` if scrubbing is turned off.
+    #[must_use]
+    pub fn scrub_progress(&self) -> Option<ScrubProgress> {
+        self.scrub_monitor().map(ScrubMonitor::progress)
+    }
+
+    pub(crate) fn scrub_monitor(&self) -> Option<&ScrubMonitor> {
+        (self.shared.settings.scrub_cpu_permille > 0).then_some(&self.scrubbing.monitor)
     }
 
     /// Hands out the next part of the scrub if it is time for it.

@@ -23,6 +23,7 @@ use std::time::{Duration, Instant};
 use kontiki_log::LogError;
 use kontiki_world::Clock;
 
+use crate::disk::scrub_progress::{ScrubMonitor, ScrubProgress};
 use crate::engine::Engine;
 use crate::error::EngineError;
 use crate::event::Event;
@@ -107,6 +108,7 @@ pub struct Inbox<S: StateMachine> {
     /// Locked by the thread that runs the engine. `None` before the engine starts and after it ends.
     driver: Mutex<Option<Driver<S>>>,
     after_turn: OnceLock<Box<dyn Fn() + Send + Sync>>,
+    pub(super) scrub: OnceLock<ScrubMonitor>,
 }
 
 struct State<S: StateMachine> {
@@ -134,7 +136,13 @@ impl<S: StateMachine> Default for Inbox<S> {
             remaining: Remaining { more: false, next_tick: Duration::ZERO },
             closed: false,
         };
-        Inbox { state: Mutex::new(state), wake: Condvar::new(), driver: Mutex::new(None), after_turn: OnceLock::new() }
+        Inbox {
+            state: Mutex::new(state),
+            wake: Condvar::new(),
+            driver: Mutex::new(None),
+            after_turn: OnceLock::new(),
+            scrub: OnceLock::new(),
+        }
     }
 }
 
@@ -205,6 +213,12 @@ impl<S: StateMachine> Inbox<S> {
     /// once for all groups. Only the first function counts.
     pub fn after_each_turn(&self, call: impl Fn() + Send + Sync + 'static) {
         self.after_turn.get_or_init(|| Box::new(call));
+    }
+
+    /// The progress of the background scrub. `None` if scrubbing is turned off, or if no `Runtime` runs the engine.
+    #[must_use]
+    pub fn scrub_progress(&self) -> Option<ScrubProgress> {
+        self.scrub.get().map(ScrubMonitor::progress)
     }
 
     /// Removes and returns all events, for a caller that runs the engine itself.

@@ -10,6 +10,7 @@ use kontiki_raft::{GroupId, NodeId};
 use kontiki_transport::{Frame, Transport};
 use kontiki_world::{Clock, lower_thread_priority};
 
+use crate::disk::scrub_progress::Activity;
 use crate::engine::Engine;
 use crate::error::EngineError;
 use crate::event::Event;
@@ -56,6 +57,9 @@ impl<S: StateMachine> Runtime<S> {
         timings: Arc<Timings>,
         failed: impl FnOnce(EngineError) + Send + 'static,
     ) -> std::io::Result<Runtime<S>> {
+        if let Some(monitor) = engine.scrub_monitor() {
+            inbox.scrub.get_or_init(|| monitor.clone());
+        }
         let (writes, write_jobs) = mpsc::channel::<LogJob>();
         let (background, background_jobs) = mpsc::channel::<Background<S>>();
         let mut threads = Vec::with_capacity(3);
@@ -125,7 +129,17 @@ fn work_in_background<S: StateMachine>(
 ) {
     // On a machine with few cores a checkpoint would otherwise slow down writes.
     lower_thread_priority();
+    let report = |activity: Option<Activity>| {
+        if let Some(monitor) = inbox.scrub.get() {
+            monitor.set_activity(activity);
+        }
+    };
     for job in jobs {
+        report(Some(match job {
+            Background::Checkpoint(..) => Activity::Checkpoint,
+            Background::Part(..) => Activity::Snapshot,
+            Background::Scrub(_) => Activity::Scrub,
+        }));
         let begin = clock.now();
         inbox.post(match job {
             Background::Checkpoint(group, job) => {
@@ -139,6 +153,7 @@ fn work_in_background<S: StateMachine>(
                 Event::Scrubbed(done, clock.now().saturating_sub(begin))
             }
         });
+        report(None);
     }
 }
 

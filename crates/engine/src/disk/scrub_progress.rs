@@ -1,0 +1,71 @@
+//! Lets other threads see whether the scrub advances, without waiting for the engine or for the disk.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+/// How long after its planned start a part may end. It shares a thread with checkpoints, which can take minutes.
+const GRACE: Duration = Duration::from_secs(300);
+
+/// The progress of an engine's scrub. The times are those of the engine's clock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ScrubProgress {
+    /// When the scrub last finished a part, or found nothing to read.
+    pub last: Option<Duration>,
+    /// The scrub has stalled if it makes no progress until this time.
+    pub deadline: Duration,
+    /// What the scrub is waiting for, as a clause for messages.
+    pub waits_for: &'static str,
+}
+
+/// What the engine's background thread is doing.
+#[derive(Clone, Copy, Debug)]
+#[cfg_attr(not(unix), expect(dead_code, reason = "there are no threads"))]
+pub(crate) enum Activity {
+    Checkpoint,
+    Snapshot,
+    Scrub,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    last: Option<Duration>,
+    next_start: Duration,
+    activity: Option<Activity>,
+}
+
+/// A handle that the schedule and the background thread update.
+#[derive(Clone, Debug)]
+pub(crate) struct ScrubMonitor(Arc<Mutex<State>>);
+
+impl ScrubMonitor {
+    pub fn new(first_start: Duration) -> ScrubMonitor {
+        ScrubMonitor(Arc::new(Mutex::new(State { next_start: first_start, ..State::default() })))
+    }
+
+    pub fn progressed(&self, now: Duration, next_start: Duration) {
+        let mut state = self.lock();
+        state.last = Some(now);
+        state.next_start = next_start;
+    }
+
+    #[cfg(unix)]
+    pub fn set_activity(&self, activity: Option<Activity>) {
+        self.lock().activity = activity;
+    }
+
+    pub fn progress(&self) -> ScrubProgress {
+        let state = self.lock();
+        let waits_for = match state.activity {
+            Some(Activity::Checkpoint) => "it is waiting for a checkpoint that is still being written to disk",
+            Some(Activity::Snapshot) => "it is waiting for a received snapshot that is still being written to disk",
+            Some(Activity::Scrub) => "a read from the data directory has not returned",
+            None => "the Raft engine has not scheduled its next read",
+        };
+        ScrubProgress { last: state.last, deadline: state.next_start + GRACE, waits_for }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
