@@ -5,6 +5,7 @@
 //! concrete types and trait objects, so that the generic code of h2, hyper and rustls is compiled once, here.
 
 mod body;
+pub mod certificates;
 mod connection;
 mod counters;
 pub mod grpc;

@@ -13,6 +13,7 @@ use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
+use crate::in_use::{self, CertificateInUse, WithCertificates};
 use crate::reload::Reloading;
 use crate::rules::{Clients, Rules, Trust, with_reason};
 use crate::x509::Certificate;
@@ -20,7 +21,7 @@ use crate::{HandshakeError, Role, TlsError, TlsFiles, ciphers, files, san};
 
 /// Does the TLS handshakes on a port.
 pub struct Acceptor {
-    config: Reloading<Arc<ServerConfig>>,
+    config: Reloading<Arc<WithCertificates<ServerConfig>>>,
     /// True if the client's certificate identifies its user.
     identifies: bool,
     /// True if the certificate must also match the client's address.
@@ -98,7 +99,15 @@ impl Acceptor {
         let watched: Vec<PathBuf> = watched.into_iter().flatten().cloned().collect();
         let file = files.cert_file.as_ref().map(|file| file.display().to_string()).unwrap_or_default();
         let shown = format!("of this server, {file} (--{})", role.cert_flag());
-        let config = Reloading::new(watched, move || config(protocols, role, &files).map(Arc::new))?;
+        let config = Reloading::new(watched, move || {
+            let config = Arc::new(config(protocols, role, &files)?);
+            let certificates = in_use::read(
+                (role.cert_flag(), files.cert_file.as_deref()),
+                (role.key_flag(), files.key_file.as_deref()),
+                (role.ca_flag(), files.trusted_ca_file.as_deref()),
+            )?;
+            Ok(Arc::new(WithCertificates { config, certificates }))
+        })?;
         Ok(Acceptor { config, identifies, checks_address, shown, allows_plaintext: false, objection: None })
     }
 
@@ -120,6 +129,12 @@ impl Acceptor {
         self.allows_plaintext
     }
 
+    /// The certificates that new connections rely on. Reloads the files if they have changed.
+    #[must_use]
+    pub fn certificates(&self) -> Vec<CertificateInUse> {
+        self.config.certificates()
+    }
+
     /// Does the handshake of a connection.
     ///
     /// # Errors
@@ -128,7 +143,7 @@ impl Acceptor {
     where
         IO: AsyncRead + AsyncWrite + Unpin,
     {
-        let handshake = timeout(limit, TlsAcceptor::from(self.config.get()).accept(io));
+        let handshake = timeout(limit, TlsAcceptor::from(self.config.get().config.clone()).accept(io));
         let (result, reason) = with_reason(handshake).await;
         let result = result.map_err(|_| HandshakeError::Timeout(limit))?;
         let stream = result.map_err(|error| HandshakeError::of(error, reason, Some(&self.shown)))?;

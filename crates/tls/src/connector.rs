@@ -13,6 +13,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
+use crate::in_use::{self, CertificateInUse, WithCertificates};
 use crate::reload::Reloading;
 use crate::rules::{Rules, Servers, Trust, with_reason};
 use crate::usage::TlsUsage;
@@ -26,7 +27,7 @@ type Protocols = &'static [&'static [u8]];
 
 /// Opens TLS connections.
 pub struct Connector {
-    config: Reloading<Arc<ClientConfig>>,
+    config: Reloading<Arc<WithCertificates<ClientConfig>>>,
     server_name: Option<ServerName<'static>>,
     /// The certificate's file, for error messages.
     shown: Option<String>,
@@ -104,7 +105,16 @@ impl Connector {
         let watched = [&given.ca_file, &given.cert_file, &given.key_file, &files.crl_file];
         let watched: Vec<PathBuf> = watched.into_iter().flatten().cloned().collect();
         let shown = given.cert_file.as_ref().map(|file| format!("{} (--{})", file.display(), role.client_cert_flag()));
-        let config = Reloading::new(watched, move || config(role, &given, &files, protocols).map(Arc::new))?;
+        let config = Reloading::new(watched, move || {
+            let config = Arc::new(config(role, &given, &files, protocols)?);
+            let cert_flag = if files.client_cert_file.is_some() { role.client_cert_flag() } else { role.cert_flag() };
+            let certificates = in_use::read(
+                (cert_flag, given.cert_file.as_deref()),
+                (role.client_key_flag(), given.key_file.as_deref()),
+                (role.ca_flag(), given.ca_file.as_deref().filter(|_| !given.insecure_skip_verify)),
+            )?;
+            Ok(Arc::new(WithCertificates { config, certificates }))
+        })?;
         Ok(Connector { config, server_name, shown, usage: TlsUsage::default(), source: None })
     }
 
@@ -135,6 +145,12 @@ impl Connector {
         self.source
     }
 
+    /// The certificates that new connections rely on. Reloads the files if they have changed.
+    #[must_use]
+    pub fn certificates(&self) -> Vec<CertificateInUse> {
+        self.config.certificates()
+    }
+
     /// Does the handshake on a new connection to `host`, which is a name, or an address without brackets and port.
     ///
     /// # Errors
@@ -163,7 +179,7 @@ impl Connector {
             Some(name) => name.clone(),
             None => ServerName::try_from(host.to_owned()).map_err(|_| HandshakeError::Name(host.to_owned()))?,
         };
-        let handshake = timeout(limit, TlsConnector::from(self.config.get()).connect(name, io));
+        let handshake = timeout(limit, TlsConnector::from(self.config.get().config.clone()).connect(name, io));
         let (result, reason) = with_reason(handshake).await;
         let result = result.map_err(|_| HandshakeError::Timeout(limit))?;
         result.map_err(|error| {

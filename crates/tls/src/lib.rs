@@ -28,6 +28,8 @@ mod failure;
 #[cfg(feature = "rustls")]
 mod files;
 #[cfg(feature = "rustls")]
+mod in_use;
+#[cfg(feature = "rustls")]
 mod keys;
 #[cfg(feature = "rustls")]
 mod linger;
@@ -69,6 +71,8 @@ pub use explained::Explained;
 pub use failure::{CERTIFICATE_REFUSED, CERTIFICATE_WANTED, CertificateProblem, HandshakeFailure, explain};
 #[cfg(feature = "rustls")]
 pub use files::common_name_in;
+#[cfg(feature = "rustls")]
+pub use in_use::CertificateInUse;
 #[cfg(feature = "rustls")]
 pub use keys::TokenKey;
 #[cfg(feature = "rustls")]

@@ -20,6 +20,8 @@ struct Current<T> {
     value: T,
     /// The state of the files when they were last read, whether they could be used or not.
     stamp: Stamp,
+    /// Why they could not be used.
+    error: Option<String>,
 }
 
 impl<T: Clone> Reloading<T> {
@@ -30,7 +32,7 @@ impl<T: Clone> Reloading<T> {
         // Taken before the files are read, so that a change in between is noticed the next time.
         let stamp = stamp(&paths);
         let value = make()?;
-        Ok(Reloading { paths, make: Box::new(make), current: Mutex::new(Current { value, stamp }) })
+        Ok(Reloading { paths, make: Box::new(make), current: Mutex::new(Current { value, stamp, error: None }) })
     }
 
     /// The value for the current files, or the last good one if they cannot be used.
@@ -43,14 +45,21 @@ impl<T: Clone> Reloading<T> {
                 Ok(value) => {
                     tracing::info!(files = ?self.paths, "TLS files have changed and were reloaded");
                     current.value = value;
+                    current.error = None;
                 }
                 Err(error) => {
                     tracing::warn!(%error, "TLS files have changed but cannot be loaded; continuing with the previous \
                                             versions");
+                    current.error = Some(error.to_string());
                 }
             }
         }
         current.value.clone()
+    }
+
+    /// Why the files could not be used when they were last read.
+    pub(crate) fn error(&self) -> Option<String> {
+        self.current.lock().unwrap_or_else(PoisonError::into_inner).error.clone()
     }
 }
 

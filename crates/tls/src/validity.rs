@@ -37,7 +37,7 @@ impl Validity {
         chain.iter().filter_map(|der| Validity::of(der)).collect()
     }
 
-    fn of(der: &[u8]) -> Option<Validity> {
+    pub(crate) fn of(der: &[u8]) -> Option<Validity> {
         let certificate = Certificate::read(der).ok()?;
         Some(Validity {
             name: certificate.name(),

@@ -1,5 +1,6 @@
 //! What both stores need for `/metrics`.
 
+pub mod duties;
 mod text;
 mod timeline;
 

@@ -19,9 +19,9 @@ pub(crate) struct Certificate<'a> {
     /// Without leading zeros.
     pub(super) serial: &'a [u8],
     /// The issuer's name, in DER.
-    pub(super) issuer: &'a [u8],
+    pub(crate) issuer: &'a [u8],
     /// The subject's name, in DER.
-    pub(super) subject: &'a [u8],
+    pub(crate) subject: &'a [u8],
     /// In seconds since 1970.
     pub(crate) not_before: i64,
     pub(crate) not_after: i64,
