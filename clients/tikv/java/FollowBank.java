@@ -5,6 +5,7 @@ import java.util.Map;
 import java.util.Random;
 import java.util.TreeMap;
 import org.tikv.cdc.CDCClient;
+import org.tikv.cdc.CDCConfig;
 import org.tikv.common.BytePairWrapper;
 import org.tikv.common.TiConfiguration;
 import org.tikv.common.TiSession;
@@ -22,6 +23,12 @@ public final class FollowBank {
   private static final int ACCOUNTS = 10;
   private static final ByteString FIRST = ByteString.copyFromUtf8("account");
   private static final ByteString END = ByteString.copyFromUtf8("accounu");
+
+  /**
+   * CDCClient silently drops the events that do not fit in its buffer, which holds 50,000 by default. The size must exceed the
+   * largest backlog, including the changes that a new client receives when it catches up.
+   */
+  private static final int EVENT_BUFFER_SIZE = 1_000_000;
 
   /** The versions of each account. */
   private final Map<String, TreeMap<Long, Long>> copy = new TreeMap<>();
@@ -136,9 +143,11 @@ public final class FollowBank {
     TiSession session = connect();
     KeyRange accounts = KeyRange.newBuilder().setStart(FIRST).setEnd(END).build();
     RangeSplitter splitter = RangeSplitter.newSplitter(session.getRegionManager());
+    CDCConfig config = new CDCConfig();
+    config.setEventBufferSize(EVENT_BUFFER_SIZE);
     List<CDCClient> clients = new ArrayList<>();
     for (RangeSplitter.RegionTask region : splitter.splitRangeByRegion(List.of(accounts))) {
-      CDCClient client = new CDCClient(session, region.getRanges().get(0));
+      CDCClient client = new CDCClient(session, region.getRanges().get(0), config);
       client.start(resolved);
       clients.add(client);
     }
