@@ -61,7 +61,13 @@ check_documentation() {
         [ -s "$installed/docs/$page" ] || fail "docs/$page is missing from the package"
     done < <(find "$here/../../docs" -name '*.md' -printf '%P\n')
     need lychee 'lychee, for example from conda-forge'
-    find "$installed" -type f -name '*.md' | lychee --offline --no-progress --files-from -
+    find "$installed" -name '*.md' | lychee --offline --include-fragments --no-progress --files-from -
+
+    step 'the alert rules and dashboards of both stores are installed, with the runbooks that they name'
+    for page in {,sharded-}{alerts.yaml,grafana.json}; do cmp "$here/../../dashboards/$page" "$installed/dashboards/$page"; done
+    while read -r page; do
+        [ -s "$installed/$page" ] || fail "an alert names $page, which is missing from the package"
+    done < <(grep -rhoE 'docs/[-a-z/]+\.md' "$installed/dashboards")
 }
 
 # child_of PID NAME: waits until the process has a child of this name, and prints its ID.
