@@ -23,6 +23,10 @@ settings:
   gc-keep: 24h
 # Additional environment variables for the container, in Kubernetes EnvVar format.
 env: []
+# Additional volumes, in Kubernetes Volume and VolumeMount format, for files that `settings` refers to, such as
+# backup-s3-ca-file or client-crl-file.
+extraVolumes: []
+extraVolumeMounts: []
 
 # The persistent volume of each store. Kubernetes does not allow these values to change after installation.
 storage:

@@ -40,6 +40,12 @@ volumeMounts:
   - { name: {{ $side }}-tls, mountPath: /etc/kontiki/{{ $side }}, readOnly: true }
   {{- end }}
   {{- end }}
+  {{- if $backup.keySecretName }}
+  - { name: backup-key, mountPath: /etc/kontiki/backup, readOnly: true }
+  {{- end }}
+  {{- range .Values.extraVolumeMounts }}
+  - {{ toJson . }}
+  {{- end }}
   {{- if $backup.claimName }}
   - { name: backups, mountPath: /var/backups/kontiki }
   {{- end }}

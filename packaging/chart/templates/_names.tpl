@@ -40,10 +40,3 @@ http{{ if .Values.tls.peer.secretName }}s{{ end }}
 {{- define "kontiki.podValues" -}}
 {{ list .Chart.Version .Chart.AppVersion (include "kontiki.tenantFlags" .) (omit .Values "tenants" "replicas" "confirmReplicas" "confirmRevision" "initialClusterState" "service" "serviceMonitor") | toJson | sha256sum }}
 {{- end }}
-
-{{/* A flag from a name and a user's value. Kubernetes would expand $(NAME), and Helm would write large numbers as 1e+09. */}}
-{{- define "kontiki.flag" -}}
-{{- $value := index . 1 -}}
-{{- $text := ternary $value (toJson $value) (kindIs "string" $value) -}}
-{{ printf "--%s=%s" (index . 0) (replace "$" "$$" $text) | toJson }}
-{{- end }}

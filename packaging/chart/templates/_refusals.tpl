@@ -25,7 +25,12 @@
 {{- include "kontiki.tenantRefusals" . }}
 
 {{- $tenantFlags := include "kontiki.tenantFlags" . | fromJson }}
-{{- $flags := keys (.Values.settings | default dict) }}
+{{- $flags := list }}
+{{- range $flag, $value := .Values.settings }}
+  {{- if not (kindIs "invalid" $value) }}
+    {{- $flags = append $flags $flag }}
+  {{- end }}
+{{- end }}
 {{- range .Values.env }}
   {{- if hasPrefix "ETCD_" .name }}
     {{- $flags = append $flags (.name | trimPrefix "ETCD_" | lower | replace "_" "-") }}
@@ -35,11 +40,19 @@
   {{- if hasKey $tenantFlags . }}
     {{- fail (printf "%s cannot be set in `settings` or `env`, because the values in `tenants` already set it." .) }}
   {{- end }}
+  {{- if and (eq . "backup-age-key-file") $.Values.backup.keySecretName }}
+    {{- fail "backup-age-key-file cannot be set in `settings` or `env`, because backup.keySecretName already sets it." }}
+  {{- end }}
   {{- if eq . "force-new-cluster" }}
     {{- fail "force-new-cluster would turn every member into a separate single-member cluster. Remove this setting. To restore a backup, see `restore` in values.yaml." }}
   {{- end }}
   {{- if regexMatch "^(name|config-file|(data|wal)-dir|initial-cluster(-state)?|(listen|advertise|initial-advertise)-.*urls|discovery.*|(peer-)?(cert-file|key-file|trusted-ca-file|client-cert-auth|auto-tls)|backup-(to|interval|retention))$" . }}
     {{- fail (printf "%s cannot be set in `settings` or `env`, because the chart manages names, addresses, directories, TLS and backups. Use the corresponding values in values.yaml instead." .) }}
+  {{- end }}
+{{- end }}
+{{- range keys (.Values.restore.flags | default dict) }}
+  {{- if regexMatch "^(name|config-file|(data|wal)-dir|initial-cluster|initial-advertise-peer-urls)$" . }}
+    {{- fail (printf "%s cannot be set in `restore.flags`, because the chart manages names, addresses and directories. Remove this flag." .) }}
   {{- end }}
 {{- end }}
 

@@ -5,7 +5,6 @@
 {{- $backup := .Values.backup }}
 {{- $any := ternary "[::]" "0.0.0.0" (.Values.ipv6 | default false) }}
 {{- $place := $backup.to | default "/var/backups/kontiki" }}
-{{- $storage := list "backup-s3-endpoint" "backup-s3-region" "backup-s3-style" "backup-s3-ca-file" }}
 {{- $peerUrl := include "kontiki.peerUrl" . | replace "POD" "$(POD_NAME)" -}}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -82,33 +81,11 @@ spec:
           args:
             - backup
             - restore
-            - --repeatable
-            - {{ include "kontiki.flag" (list "from" $place) }}
             - --data-dir=$(ETCD_DATA_DIR)
             - --name=$(POD_NAME)
             - --initial-cluster=$(ETCD_INITIAL_CLUSTER)
             - --initial-advertise-peer-urls={{ $peerUrl }}
-            {{- /* The restore reaches the storage as the members do. */}}
-            {{- $flags := dict }}
-            {{- range $flag, $value := .Values.settings }}
-            {{- if has $flag $storage }}
-            {{- $_ := set $flags (trimPrefix "backup-" $flag) $value }}
-            {{- end }}
-            {{- end }}
-            {{- $flags = mergeOverwrite $flags (.Values.restore.flags | default dict) }}
-            {{- range .Values.env }}
-            {{- $flag := .name | trimPrefix "ETCD_" | lower | replace "_" "-" }}
-            {{- if and (hasPrefix "ETCD_" .name) (has $flag $storage) (not (hasKey $flags (trimPrefix "backup-" $flag))) }}
-            - --{{ trimPrefix "backup-" $flag }}=$({{ .name }})
-            {{- end }}
-            {{- end }}
-            {{- range $flag, $value := $flags }}
-            {{- if not (kindIs "bool" $value) }}
-            - {{ include "kontiki.flag" (list $flag $value) }}
-            {{- else if $value }}
-            - --{{ $flag }}
-            {{- end }}
-            {{- end }}
+            {{- include "kontiki.restoreFlags" . | trim | nindent 12 }}
       {{- end }}
       containers:
         - name: kontiki
@@ -138,14 +115,19 @@ spec:
             {{- /* A new backup would change what the members that are still restoring find. */}}
             {{- if and (or $backup.to $backup.claimName) (not .Values.restore.enabled) }}
             - {{ include "kontiki.flag" (list "backup-to" $place) }}
-            - --backup-interval={{ $backup.interval }}
-            - --backup-retention={{ $backup.retention }}
+            - {{ include "kontiki.flag" (list "backup-interval" $backup.interval) }}
+            - {{ include "kontiki.flag" (list "backup-retention" $backup.retention) }}
+            {{- if $backup.keySecretName }}
+            - --backup-age-key-file=/etc/kontiki/backup/age.key
+            {{- end }}
             {{- end }}
             {{- range $flag, $value := include "kontiki.tenantFlags" . | fromJson }}
             - {{ include "kontiki.flag" (list $flag $value) }}
             {{- end }}
             {{- range $flag, $value := .Values.settings }}
+            {{- if not (kindIs "invalid" $value) }}
             - {{ include "kontiki.flag" (list $flag $value) }}
+            {{- end }}
             {{- end }}
           ports:
             - { name: client, containerPort: 2379 }
@@ -174,13 +156,20 @@ spec:
           lifecycle:
             preStop:
               httpGet: { path: /prestop, port: metrics }
-      {{- if or $client.secretName $peer.secretName $backup.claimName }}
+      {{- if or $client.secretName $peer.secretName $backup.claimName $backup.keySecretName .Values.extraVolumes }}
       volumes:
         {{- range $side, $tls := .Values.tls }}
         {{- if $tls.secretName }}
         - name: {{ $side }}-tls
           secret: { secretName: {{ toJson $tls.secretName }}, defaultMode: 288 } # 0440
         {{- end }}
+        {{- end }}
+        {{- with $backup.keySecretName }}
+        - name: backup-key
+          secret: { secretName: {{ toJson . }}, defaultMode: 288 } # 0440
+        {{- end }}
+        {{- range .Values.extraVolumes }}
+        - {{ toJson . }}
         {{- end }}
         {{- with $backup.claimName }}
         - name: backups

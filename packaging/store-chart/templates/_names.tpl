@@ -1,4 +1,4 @@
-{{/* The name of the service for clients. The StatefulSet of a zone has the zone after it. */}}
+{{/* The name of the service for clients. */}}
 {{- define "store.name" -}}
 {{ .Release.Name }}{{ if not (contains "kontiki" .Release.Name) }}-kontiki-store{{ end }}
 {{- end }}
@@ -23,9 +23,16 @@ labels: {{- include "store.selector" $ | nindent 2 }}
 {{ include "store.name" . }}-stores.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end }}
 
-{{/* A flag from a name and a user's value. Kubernetes would expand $(NAME), and Helm would write large numbers as 1e+09. */}}
-{{- define "store.flag" -}}
-{{- $value := index . 1 -}}
-{{- $text := ternary $value (toJson $value) (kindIs "string" $value) -}}
-{{ ternary (printf "--%s" (index . 0)) (printf "--%s=%s" (index . 0) (replace "$" "$$" $text)) (kindIs "bool" $value) | toJson }}
+{{/*
+The name of a zone's StatefulSet, from the context and the zone. A zone label can be longer than such a name, and can contain
+uppercase letters, dots and underscores. The hash keeps two zones apart that differ only in the characters that are lost.
+Never change the result for a zone: the names of its volumes depend on it.
+*/}}
+{{- define "store.statefulSet" -}}
+{{- $name := printf "%s-%s" (include "store.name" (index . 0)) (index . 1) }}
+{{- if regexMatch "^[-a-z0-9]{1,52}$" $name }}
+  {{- $name }}
+{{- else }}
+  {{- regexReplaceAll "[^a-z0-9]+" (lower $name) "-" | trunc 43 | trimSuffix "-" }}-{{ sha256sum $name | trunc 8 }}
+{{- end }}
 {{- end }}

@@ -4,7 +4,7 @@
 {{- range $number := until 3 }}
 {{- range $zone, $stores := $.Values.zones }}
 {{- if and (lt $number (int $stores)) (or (eq $number 0) (lt (len $founders) 3)) }}
-{{- $founders = append $founders (printf "%s-%s-%d.%s:2379" $name $zone $number (include "store.domain" $)) }}
+{{- $founders = append $founders (printf "%s-%d.%s:2379" (include "store.statefulSet" (list $ $zone)) $number (include "store.domain" $)) }}
 {{- end }}
 {{- end }}
 {{- end -}}

@@ -6,12 +6,26 @@
 {{- $any := ternary "[::]" "0.0.0.0" (.Values.ipv6 | default false) }}
 {{- $host := printf "$(POD_NAME).%s" (include "store.domain" .) }}
 {{- $stores := include "store.selector" . | fromYaml }}
+{{- $flags := dict }}
+{{- /* The other stores do not know the address of a new pod, so they check the certificate's common name instead. */}}
+{{- if $tls }}
+  {{- $flags = dict "peer-skip-client-san-verification" true "peer-cert-allowed-cn" .Values.tls.commonName }}
+{{- end }}
+{{- range $flag, $value := .Values.settings }}
+  {{- if kindIs "invalid" $value }}
+    {{- /* null removes a setting. */}}
+  {{- else if and $tls (eq $flag "peer-cert-allowed-cn") }}
+    {{- $_ := set $flags $flag (list $values.tls.commonName $value) }}
+  {{- else }}
+    {{- $_ := set $flags $flag $value }}
+  {{- end }}
+{{- end }}
 {{- range $zone, $count := .Values.zones }}
 {{- $labels := merge (dict "kontiki/zone" $zone) $stores }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
-metadata: {{- include "store.metadata" (list $ (printf "%s-%s" $name $zone)) | nindent 2 }}
+metadata: {{- include "store.metadata" (list $ (include "store.statefulSet" (list $ $zone))) | nindent 2 }}
 spec:
   replicas: {{ int $count }}
   serviceName: {{ $name }}-stores
@@ -57,19 +71,16 @@ spec:
             - --{{ $side }}key-file=/etc/kontiki/tls/tls.key
             - --{{ $side }}trusted-ca-file=/etc/kontiki/tls/ca.crt
             {{- end }}
-            {{- if $tls }}
-            {{- /* The others do not know the address of a new pod, so the name decides. */}}
-            - --peer-skip-client-san-verification
-            - {{ include "store.flag" (list "peer-cert-allowed-cn" $values.tls.commonName) }}
-            {{- end }}
             {{- if or $backup.to $backup.claimName }}
             - {{ include "store.flag" (list "backup-to" ($backup.to | default "/var/backups/kontiki")) }}
             {{- if $backup.keySecretName }}
             - --backup-age-key-file=/etc/kontiki/backup/age.key
             {{- end }}
             {{- end }}
-            {{- range $flag, $value := $values.settings }}
-            {{- if or $value (not (kindIs "bool" $value)) }}
+            {{- range $flag, $value := $flags }}
+            {{- if eq (toString $value) "true" }}
+            - {{ printf "--%s" $flag | toJson }}
+            {{- else if ne (toString $value) "false" }}
             - {{ include "store.flag" (list $flag $value) }}
             {{- end }}
             {{- end }}
@@ -125,7 +136,13 @@ spec:
             {{- if $backup.claimName }}
             - { name: backups, mountPath: /var/backups/kontiki }
             {{- end }}
+            {{- range $values.extraVolumeMounts }}
+            - {{ toJson . }}
+            {{- end }}
       volumes:
+        {{- range $values.extraVolumes }}
+        - {{ toJson . }}
+        {{- end }}
         {{- range $volume, $secret := dict "tls" $tls "backup-key" $backup.keySecretName }}
         {{- if $secret }}
         - { name: {{ $volume }}, secret: { secretName: {{ toJson $secret }}, defaultMode: 288 } } # 0440
