@@ -28,6 +28,9 @@ check_script_lints() {
     (cd benches && "$venv/bin/mypy" --follow-imports=silent --cache-dir "$venv/cache" "${benches[@]}")
     "$venv/bin/ruff" check --no-cache "${typed[@]}" packaging/checks/sbom.py
     "$venv/bin/mypy" --strict --scripts-are-modules --cache-dir "$venv/cache" "${typed[@]}"
+    "$venv/bin/ruff" check --no-cache packaging/checks/{rendered,settings}.py
+    # PyYAML has no type annotations.
+    "$venv/bin/mypy" --strict --disable-error-code import-untyped --cache-dir "$venv/cache" packaging/checks/{rendered,settings}.py
 
     need shellcheck shellcheck
     git grep --untracked -zlE '^#!/.*sh$|^# shellcheck shell=' -- .ci crates/tls/tests/openssl fuzz packaging \
@@ -225,6 +228,15 @@ check_wasm_modules() {
 }
 
 check_library_packages() { .ci/packages; }
+
+# The Helm charts accept good values and refuse bad ones, and every documented flag reaches a binary that accepts it.
+check_charts() {
+    conda_packages kubernetes-helm=4.2.0
+    need openssl openssl
+    check_build
+    packaging/check values
+    packaging/check settings --program "$program"
+}
 
 # Needs root.
 check_packages() {
