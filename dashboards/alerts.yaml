@@ -3,6 +3,11 @@
 # The rules work whatever the name of the scrape job is, since they look for metrics that only Kontiki and etcd have. If some jobs
 # must not raise alerts, replace `job!=""` everywhere:  sed -i 's/job!=""/job=~"store|etcd"/' alerts.yaml
 #
+# Targets belong to the same cluster if all their labels are equal, except for those in the list `instance, pod, node, zone`. If
+# another label differs between the members of one cluster, add it:  sed -i 's/node, zone/node, zone, rack/g' alerts.yaml
+#
+# The sharded store exports some of the same metrics. Rules that use them select the members with etcd_server_has_leader.
+#
 # The alerts about requests, proposals, leaders, latency and database size that etcd also has cover only the default tenant. See
 # docs/etcd/tenants/coverage.md.
 #
@@ -11,39 +16,60 @@
 groups:
   - name: etcd
     rules:
-      # Every scrape target has the metric `up`. This rule selects the members: jobs that exposed a member's metrics during the last
-      # week, or whose name contains etcd or kontiki.
+      # The number of members that are scraped in each cluster. The rule refers to its own result, so that it remembers a dead
+      # cluster for as long as the cluster has targets.
+      - record: kontiki:members_scraped
+        expr: |
+          count without (instance, pod, node, zone) (etcd_server_has_leader{job!=""})
+          or 0 * count without (instance, pod, node, zone) (up{job!=""}) and last_over_time(kontiki:members_scraped[7d])
+      # The clusters in which no member is scraped. A cluster that has disappeared from service discovery is remembered for a
+      # week.
+      - record: kontiki:members_silent
+        expr: |
+          last_over_time(kontiki:members_scraped[7d]) unless kontiki:members_scraped > 0
+      # Every scrape target has the metric `up`. This rule selects the members: the targets of known clusters, and of jobs
+      # whose name contains etcd or kontiki, except for the stores of sharded clusters.
       - record: kontiki:up
         expr: |
-          up{job!=""} and on (job) last_over_time(etcd_server_has_leader{job!=""}[7d])
-          or up{job!="", job=~".*(etcd|kontiki).*"}
+          (
+            up{job!=""} and ignoring (instance, pod, node, zone) kontiki:members_scraped
+            unless last_over_time(kontiki_store_waits_for_cluster[7d])
+          ) or (
+            up{job!="", job=~".*(etcd|kontiki).*"}
+            unless ignoring (instance, pod, node, zone) (kontiki:stores_scraped or last_over_time(kontiki_store_waits_for_cluster[7d]))
+          )
+      # The second condition covers a Prometheus that knows no cluster at all.
       - alert: kontikiNothingScraped
         expr: |
-          absent(etcd_server_has_leader{job!=""})
+          kontiki:members_silent
+          or absent(etcd_server_has_leader{job!=""}) unless on () (kontiki:members_silent or last_over_time(kontiki_store_waits_for_cluster[7d]))
         for: 5m
         labels:
           severity: critical
         annotations:
-          summary: "Prometheus is not receiving metrics from any member."
-          description: "Most other alerts cannot fire in this state. Check that the members are running, that the scrape job lists their addresses, and that the job uses the port and certificates that /metrics requires."
+          summary: "Prometheus is not receiving metrics from any member of a cluster."
+          description: "Most other alerts cannot fire in this state. Check that the members are running, that the scrape job lists their addresses, and that the job uses the port and certificates that /metrics requires. If you have deleted or relabeled the cluster, silence its alerts for a week."
           runbook: "docs/etcd/monitoring.md"
       # These two alerts follow the health status of `kontiki ctl status`. A partitioned member reports the cluster as down, so all
-      # members must agree before the first alert fires.
+      # members must agree before the first alert fires. It keeps firing when the last member stops.
       - alert: kontikiClusterDown
         expr: |
-          min by (job) (kontiki_cluster_state{job!="", state="down"}) == 1
-          and on (job) etcd_server_has_leader{job!=""}
+          min without (instance, pod, node, zone, state) (
+            kontiki_cluster_state{job!="", state="down"} and ignoring (state) etcd_server_has_leader{job!=""}
+          ) == 1
+          or kontiki:members_silent
         for: 30s
         labels:
           severity: critical
         annotations:
           summary: "The cluster is not accepting writes."
-          description: "Job {{ $labels.job }}: every member that can be scraped reports that the cluster is down. Run `kontiki ctl status`; its first line says what to do."
+          description: "Job {{ $labels.job }}: every member that can be scraped reports that the cluster is down, or none can be scraped. Run `kontiki ctl status`; its first line says what to do."
           runbook: "docs/etcd/runbooks/quorum-lost.md"
       - alert: kontikiClusterDegraded
         expr: |
-          max by (job) (kontiki_cluster_state{job!="", state="degraded"}) == 1
-          and on (job) etcd_server_has_leader{job!=""}
+          max without (instance, pod, node, zone, state) (
+            kontiki_cluster_state{job!="", state="degraded"} and ignoring (state) etcd_server_has_leader{job!=""}
+          ) == 1
         for: 5m
         labels:
           severity: warning
@@ -53,9 +79,9 @@ groups:
           runbook: "docs/etcd/runbooks.md"
       - alert: etcdMembersDown
         expr: |
-          sum without (instance, pod) (kontiki:up{job!=""} == bool 0) > 0
+          sum without (instance, pod, node, zone) (kontiki:up{job!=""} == bool 0) > 0
           or
-          sum without (instance, pod, To) (rate(etcd_network_peer_sent_failures_total{job!=""}[2m])) > 0.01
+          sum without (instance, pod, node, zone, To) (rate(etcd_network_peer_sent_failures_total{job!=""}[2m])) > 0.01
         for: 10m
         labels:
           severity: critical
@@ -65,8 +91,8 @@ groups:
           runbook: "docs/etcd/runbooks/member-down.md"
       - alert: etcdInsufficientMembers
         expr: |
-          sum without (instance, pod) (kontiki:up{job!=""} == bool 1)
-            < (count without (instance, pod) (kontiki:up{job!=""}) + 1) / 2
+          sum without (instance, pod, node, zone) (kontiki:up{job!=""} == bool 1)
+            < (count without (instance, pod, node, zone) (kontiki:up{job!=""}) + 1) / 2
         for: 3m
         labels:
           severity: critical
@@ -86,7 +112,7 @@ groups:
           runbook: "docs/etcd/runbooks/quorum-lost.md"
       - alert: etcdHighNumberOfLeaderChanges
         expr: |
-          max without (instance, pod) (increase(etcd_server_leader_changes_seen_total{job!=""}[15m])) >= 4
+          max without (instance, pod, node, zone) (increase(etcd_server_leader_changes_seen_total{job!=""}[15m])) >= 4
         for: 5m
         labels:
           severity: warning
@@ -170,14 +196,18 @@ groups:
           summary: "The 99th percentile WAL fsync latency is above 1 s."
           description: "Job {{ $labels.job }}, member {{ $labels.instance }}: p99 fsync latency is {{ $value | humanizeDuration }}. The disk is too slow or overloaded."
           runbook: "docs/etcd/runbooks/slow-disk.md"
+      # Unlike a commit in etcd, a checkpoint deliberately pauses to leave CPU time for requests. etcd's threshold alone would
+      # therefore fire on a healthy, busy member.
       - alert: etcdHighCommitDurations
         expr: |
           histogram_quantile(0.99, rate(etcd_disk_backend_commit_duration_seconds_bucket{job!=""}[5m])) > 0.25
+          and histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket{job!=""}[5m])) > 0.1
+          or histogram_quantile(0.99, rate(etcd_disk_backend_commit_duration_seconds_bucket{job!=""}[5m])) > 8
         for: 10m
         labels:
           severity: warning
         annotations:
-          summary: "The 99th percentile checkpoint duration is above 250 ms."
+          summary: "The 99th percentile checkpoint duration is above 8 s, or above 250 ms on a slow disk."
           description: "Job {{ $labels.job }}, member {{ $labels.instance }}: the p99 checkpoint duration is {{ $value | humanizeDuration }}."
           runbook: "docs/etcd/runbooks/slow-disk.md"
       - alert: etcdDatabaseQuotaLowSpace
@@ -246,9 +276,12 @@ groups:
           summary: "Split brain: the members have diverged, because the cluster was bootstrapped twice or only some members were restored."
           description: "Job {{ $labels.job }}, member {{ $labels.instance }}: do not delete any data. `kontiki ctl status` explains how to continue with either side."
           runbook: "docs/etcd/runbooks/split-brain.md"
+      # The last two conditions cover a repair between a member's start and its first scrape, which increase() does not see.
       - alert: kontikiMended
         expr: |
           increase(kontiki_mended_total{job!=""}[1h]) > 0
+          or kontiki_mended_total{job!=""} > 0 and changes(process_start_time_seconds{job!=""}[1h]) > 0
+          or kontiki_mended_total{job!=""} > 0 unless last_over_time(kontiki_mended_total{job!=""}[1h] offset 1h)
         for: 0m
         labels:
           severity: warning
@@ -269,7 +302,7 @@ groups:
           runbook: "docs/etcd/tenants.md"
       - alert: kontikiTenantFull
         expr: |
-          max by (job, tenant) (kontiki_tenant_full{job!=""}) > 0
+          max without (instance, pod, node, zone) (kontiki_tenant_full{job!=""}) > 0
         for: 2m
         labels:
           severity: warning
@@ -280,8 +313,8 @@ groups:
       # A full tenant has the alert above. A quota of zero means that the tenant has none.
       - alert: kontikiTenantQuotaLowSpace
         expr: |
-          100 * max by (job, tenant) (kontiki_tenant_size_bytes{job!=""} / (kontiki_tenant_quota_bytes{job!=""} > 0)) > 80
-          unless on (job, tenant) kontiki_tenant_full{job!=""} > 0
+          100 * max without (instance, pod, node, zone) (kontiki_tenant_size_bytes{job!=""} / (kontiki_tenant_quota_bytes{job!=""} > 0)) > 80
+          unless ignoring (instance, pod, node, zone) kontiki_tenant_full{job!=""} > 0
         for: 5m
         labels:
           severity: warning
@@ -292,7 +325,7 @@ groups:
       # Only the member that backs up a tenant reports its lag. The lag of an unchanged tenant is zero, however old its backup is.
       - alert: kontikiTenantBackupTooOld
         expr: |
-          max without (instance, pod) (
+          max without (instance, pod, node, zone) (
             kontiki_tenant_backup_lag_seconds{job!=""}
               > ignoring (tenant) group_left () 2 * kontiki_backup_interval_seconds{job!=""} + 600
           )
@@ -315,8 +348,8 @@ groups:
           runbook: "docs/etcd/runbooks/slow-disk.md"
       - alert: kontikiTenantBackupFailing
         expr: |
-          max by (job, tenant) (kontiki_tenant_backup_failing{job!=""}) > 0
-            or max by (job) (kontiki_tenants_settings_backup_failing{job!=""}) > 0
+          max without (instance, pod, node, zone) (kontiki_tenant_backup_failing{job!=""}) > 0
+            or max without (instance, pod, node, zone) (kontiki_tenants_settings_backup_failing{job!=""}) > 0
         for: 10m
         labels:
           severity: warning
@@ -324,11 +357,11 @@ groups:
           summary: "The backups of a tenant, or of the tenants' settings, are failing."
           description: "Job {{ $labels.job }}: run `kontiki tenant show {{ $labels.tenant }}` to see the reason. If the alert names no tenant, search the members' logs for `cannot back up the settings`."
           runbook: "docs/etcd/runbooks/backup-failing.md"
-      # The interval is zero on members without --backup-to, so these rules are quiet there. Any member's backup counts for its job.
+      # The interval is zero on members without --backup-to, so these rules are quiet there. Any member's backup counts for its cluster.
       - alert: kontikiBackupTooOld
         expr: |
-          time() - max by (job) (kontiki_backup_last_success_timestamp_seconds{job!=""} > 0)
-            > 2 * max by (job) (kontiki_backup_interval_seconds{job!=""} > 0) + 600
+          time() - max without (instance, pod, node, zone) (kontiki_backup_last_success_timestamp_seconds{job!=""} > 0 and etcd_server_has_leader{job!=""})
+            > 2 * max without (instance, pod, node, zone) (kontiki_backup_interval_seconds{job!=""} > 0 and etcd_server_has_leader{job!=""}) + 600
         for: 5m
         labels:
           severity: critical
@@ -338,8 +371,8 @@ groups:
           runbook: "docs/etcd/runbooks/backup-failing.md"
       - alert: kontikiBackupMissing
         expr: |
-          max by (job) (kontiki_backup_last_success_timestamp_seconds{job!=""}) == 0
-          and max by (job) (kontiki_backup_interval_seconds{job!=""}) > 0
+          max without (instance, pod, node, zone) (kontiki_backup_last_success_timestamp_seconds{job!=""} and etcd_server_has_leader{job!=""}) == 0
+          and max without (instance, pod, node, zone) (kontiki_backup_interval_seconds{job!=""} and etcd_server_has_leader{job!=""}) > 0
         for: 30m
         labels:
           severity: critical
@@ -349,7 +382,7 @@ groups:
           runbook: "docs/etcd/runbooks/backup-failing.md"
       - alert: kontikiBackupFailing
         expr: |
-          sum by (job) (increase(kontiki_backup_failures_total{job!=""}[30m])) > 3
+          sum without (instance, pod, node, zone) (increase(kontiki_backup_failures_total{job!=""}[30m]) and etcd_server_has_leader{job!=""}) > 3
         for: 10m
         labels:
           severity: warning
@@ -359,7 +392,7 @@ groups:
           runbook: "docs/etcd/runbooks/backup-failing.md"
       - alert: kontikiBackupBehind
         expr: |
-          kontiki_backup_changes_pending_seconds{job!=""} > 300
+          kontiki_backup_changes_pending_seconds{job!=""} > 300 and etcd_server_has_leader{job!=""}
         for: 5m
         labels:
           severity: warning
@@ -367,3 +400,53 @@ groups:
           summary: "The change log (continuous backup) is falling behind."
           description: "Job {{ $labels.job }}, member {{ $labels.instance }}: a restore would lose the last {{ $value | humanizeDuration }} of writes. Check the backup destination."
           runbook: "docs/etcd/runbooks/backup-failing.md"
+      - alert: kontikiDutyOverdue
+        expr: |
+          kontiki_duty_overdue{job!=""} == 1 and ignoring (duty) etcd_server_has_leader{job!=""}
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A background duty is overdue."
+          description: "Job {{ $labels.job }}, member {{ $labels.instance }}: the duty {{ $labels.duty }} is overdue. Run `kontiki ctl status` to see the cause."
+          runbook: "docs/etcd/runbooks/duty-overdue.md"
+      # The duty becomes overdue 14 days or a tenth of the certificate's lifetime before expiry, whichever is shorter. Short-
+      # lived certificates that are renewed on time therefore raise no alert.
+      - alert: kontikiCertificateExpiring
+        expr: |
+          kontiki_certificate_expiry_timestamp_seconds{job!=""} - time() > 0 < 14 * 86400
+          and ignoring (use, file, duty) kontiki_duty_overdue{job!="", duty="certificates"} == 1
+          and ignoring (use, file) etcd_server_has_leader{job!=""}
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A TLS certificate expires soon."
+          description: "Job {{ $labels.job }}, member {{ $labels.instance }}: the certificate in {{ $labels.file }} expires in {{ $value | humanizeDuration }}. Renew it."
+          runbook: "docs/etcd/runbooks/expired-certificates.md"
+      # An expired certificate can make the scrapes fail, so this rule uses the last known values of a member that cannot be
+      # scraped.
+      - alert: kontikiCertificateExpired
+        expr: |
+          time() - (
+            kontiki_certificate_expiry_timestamp_seconds{job!=""}
+            or last_over_time(kontiki_certificate_expiry_timestamp_seconds{job!=""}[7d]) and ignoring (use, file) up{job!=""} == 0
+          ) >= 0
+          and ignoring (use, file, duty) last_over_time(kontiki_duty_overdue{job!="", duty="certificates"}[7d]) == 1
+          and ignoring (use, file) last_over_time(etcd_server_has_leader{job!=""}[7d])
+        labels:
+          severity: critical
+        annotations:
+          summary: "A TLS certificate has expired, so new connections fail."
+          description: "Job {{ $labels.job }}, member {{ $labels.instance }}: the certificate in {{ $labels.file }} expired {{ $value | humanizeDuration }} ago. Renew it."
+          runbook: "docs/etcd/runbooks/expired-certificates.md"
+      - alert: kontikiClustersShareLabels
+        expr: |
+          sum without (instance, pod, node, zone) (etcd_server_is_leader{job!=""}) > 1
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Several clusters have the same target labels, so one can mask the alerts of another."
+          description: "Job {{ $labels.job }}: {{ $value }} members with the same labels are leaders. Give each cluster its own value of a target label such as `cluster`. If there should be only one cluster, run `kontiki ctl status` to check for a split brain."
+          runbook: "docs/etcd/monitoring.md"

@@ -244,6 +244,11 @@ var unseen = map[string]bool{
 	"kontiki_tenant_full":                   true,
 	"kontiki_tenant_backup_failing":         true,
 	"kontiki_tenant_backup_lag_seconds":     true, // --backup-to
+
+	"kontiki_certificate_expiry_timestamp_seconds": true, // TLS
+	"kontiki_duty_overdue":                         true, // the duty "certificates" needs TLS
+	"kontiki:members_silent":                       true, // no member can be scraped
+	"kontiki_store_waits_for_cluster":              true, // the sharded store
 }
 
 func metric(from model.Metric, instance, job string) labels.Labels {

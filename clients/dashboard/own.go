@@ -51,7 +51,7 @@ func read(directory string) (*own, error) {
 	if err := json.Unmarshal(text, &dashboard); err != nil {
 		return nil, err
 	}
-	variables := strings.NewReplacer("$job", ownJob, "$instance", ".+", "$__rate_interval", "5m")
+	variables := strings.NewReplacer("$job", ownJob, "$namespace", ".*", "$cluster", ".*", "$instance", ".+", "$__rate_interval", "5m")
 	for _, panel := range dashboard.Panels {
 		for _, target := range panel.Targets {
 			found.panels[panel.Title] = append(found.panels[panel.Title], variables.Replace(target.Expr))
@@ -60,13 +60,14 @@ func read(directory string) (*own, error) {
 	return found, nil
 }
 
-// panelsOfAnyCluster leaves out what a healthy cluster may not have: a growth over hours, backups, and metrics that must be asked for.
+// panelsOfAnyCluster leaves out what a healthy cluster may not have: a growth over hours, backups, certificates, duties with a
+// deadline, and metrics that must be asked for.
 func (o *own) panelsOfAnyCluster() []string {
 	var found []string
 	for _, expressions := range o.panels {
 		for _, expression := range expressions {
 			if !strings.Contains(expression, "deriv(") && !strings.Contains(expression, "grpc_server_handling_seconds") &&
-				!strings.Contains(expression, "_backup_") {
+				!strings.Contains(expression, "_backup_") && !strings.Contains(expression, "_timestamp_seconds") {
 				found = append(found, expression)
 			}
 		}

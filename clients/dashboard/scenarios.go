@@ -50,7 +50,7 @@ const call = `grpc_service="etcdserverpb.KV",grpc_method="Put",grpc_type="unary"
 // histogram has a hundred observations in a minute, all of them of this many seconds.
 func histogram(name, labels string, seconds float64) map[string]shape {
 	found := map[string]shape{}
-	for _, bound := range []float64{0.001, 0.1, 0.2, 0.4, 0.8, 1.6, math.Inf(1)} {
+	for _, bound := range []float64{0.001, 0.1, 0.2, 0.4, 0.8, 1.6, 8.192, math.Inf(1)} {
 		count := rising(0)
 		if seconds <= bound {
 			count = rising(100)
@@ -148,8 +148,18 @@ func tenantBackup(lag float64) map[string]shape {
 	return series
 }
 
+// certificate expires after this time.
+func certificate(left time.Duration, overdue float64) map[string]shape {
+	return map[string]shape{
+		`kontiki_certificate_expiry_timestamp_seconds{use="server",file="a.crt"}`: always(float64(time.Now().Add(left).Unix())),
+		`kontiki_duty_overdue{duty="certificates"}`:                               always(overdue),
+	}
+}
+
 func scenarios() []scenario {
 	const down, few, nothing = "etcdMembersDown critical", "etcdInsufficientMembers critical", "kontikiNothingScraped critical"
+	const clusterDown = "kontikiClusterDown critical"
+	const overdue = "kontikiDutyOverdue warning"
 	const slowSync = "etcdHighFsyncDurations "
 	failing := func(perMinute float64) map[string]shape {
 		return map[string]shape{`grpc_server_handled_total{` + call + `,grpc_code="Unavailable"}`: rising(perMinute)}
@@ -161,8 +171,8 @@ func scenarios() []scenario {
 		{"a healthy cluster", nil, nil},
 		{"one member of three is down", gone(1, late(1, always(1), always(0))), []string{down}},
 		{"two members of three are down", gone(2, late(2, always(1), always(0))), []string{down, few}},
-		{"all members are down", gone(3, late(3, always(1), always(0))), []string{down, few, nothing}},
-		{"Prometheus no longer knows the members", gone(3, late(3, always(1), always(absent))), []string{nothing}},
+		{"all members are down", gone(3, late(3, always(1), always(0))), []string{down, few, nothing, clusterDown}},
+		{"Prometheus no longer knows the members", gone(3, late(3, always(1), always(absent))), []string{nothing, clusterDown}},
 		{"another cluster was never reached", one(`up{job="etcd-of-stock"}`, always(0)), []string{down, few}},
 		{"messages to a member fail", one(`etcd_network_peer_sent_failures_total{To="1"}`, rising(10)), []string{down}},
 		{"a member knows no leader", one("etcd_server_has_leader", late(1, always(1), always(0))), []string{"etcdNoLeader critical"}},
@@ -180,7 +190,8 @@ func scenarios() []scenario {
 		{"the disk is slow", histogram("etcd_disk_wal_fsync_duration_seconds", "", 0.7), []string{slowSync + "warning"}},
 		{"the disk is very slow", histogram("etcd_disk_wal_fsync_duration_seconds", "", 1.5),
 			[]string{slowSync + "warning", slowSync + "critical"}},
-		{"checkpoints are slow", histogram("etcd_disk_backend_commit_duration_seconds", "", 0.7),
+		{"checkpoints make way for requests", histogram("etcd_disk_backend_commit_duration_seconds", "", 0.7), nil},
+		{"checkpoints are slow", histogram("etcd_disk_backend_commit_duration_seconds", "", 20),
 			[]string{"etcdHighCommitDurations warning"}},
 		{"the quota is nearly used", map[string]shape{
 			"etcd_mvcc_db_total_size_in_bytes": always(1.96 * (1 << 30)), "etcd_mvcc_db_total_size_in_use_in_bytes": always(1 << 30),
@@ -189,7 +200,7 @@ func scenarios() []scenario {
 			[]string{"etcdExcessiveDatabaseGrowth warning", "etcdDatabaseHighFragmentationRatio warning"}},
 		{"most of the space is free", one("etcd_mvcc_db_total_size_in_use_in_bytes", always(1<<28)),
 			[]string{"etcdDatabaseHighFragmentationRatio warning"}},
-		{"all members say that writes fail", one(`kontiki_cluster_state{state="down"}`, always(1)), []string{"kontikiClusterDown critical"}},
+		{"all members say that writes fail", one(`kontiki_cluster_state{state="down"}`, always(1)), []string{clusterDown}},
 		{"only a member that is cut off says so", one(`kontiki_cluster_state{state="down"}`, late(1, always(0), always(1))), nil},
 		{"the cluster needs an operator", one(`kontiki_cluster_state{state="degraded"}`, always(1)), []string{"kontikiClusterDegraded warning"}},
 		{"a disk is full", one("kontiki_disk_full", late(1, always(0), always(1))), []string{"kontikiDiskFull critical"}},
@@ -210,6 +221,11 @@ func scenarios() []scenario {
 		{"backups are made, after failures long ago", backups(70, always(9), always(4)), nil},
 		{"the newest backup is three hours old", backups(180, always(0), always(0)), []string{"kontikiBackupTooOld critical"}},
 		{"no backup was ever made", backups(-1, always(0), always(0)), []string{"kontikiBackupMissing critical"}},
+		{"scrubbing has stalled", one(`kontiki_duty_overdue{duty="scrub"}`, always(1)), []string{overdue}},
+		{"a short-lived certificate is not yet due", certificate(time.Hour, 0), nil},
+		{"a certificate expires in ten days", certificate(240*time.Hour, 1), []string{overdue, "kontikiCertificateExpiring warning"}},
+		{"a certificate has expired", certificate(-time.Hour, 1), []string{overdue, "kontikiCertificateExpired critical"}},
+		{"three clusters have the same labels", one("etcd_server_is_leader", always(1)), []string{"kontikiClustersShareLabels warning"}},
 		{"backups fail", backups(70, rising(0.2), always(0)), []string{"kontikiBackupFailing warning"}},
 		{"changes are not saved", backups(10, always(0), late(1, always(0), always(900))), []string{"kontikiBackupBehind warning"}},
 	}
@@ -254,7 +270,7 @@ func (o *own) checkScenarios() error {
 		if err != nil {
 			return err
 		}
-		if err := o.record(kept, now.Add(-20*time.Minute), now); err != nil {
+		if err := o.record(kept, now.Add(-time.Hour), now); err != nil {
 			return err
 		}
 		firing, err := o.firing(kept, now)

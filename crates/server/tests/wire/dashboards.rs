@@ -9,7 +9,7 @@ use crate::harness::{Member, http, soon};
 use crate::prometheus::{Family, parse};
 
 /// Labels that Prometheus itself adds.
-const OF_PROMETHEUS: [&str; 2] = ["job", "instance"];
+const OF_PROMETHEUS: [&str; 4] = ["job", "instance", "namespace", "cluster"];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_dashboard_and_alerts_ask_for_is_there() {
@@ -27,13 +27,17 @@ async fn what_dashboard_and_alerts_ask_for_is_there() {
     let mut checked = BTreeSet::new();
     for expression in expressions() {
         let words = selectors(&expression);
-        assert!(!words.is_empty(), "no metric in {expression}");
+        let uses_recording_rule = expression.contains("kontiki:");
+        assert!(!words.is_empty() || uses_recording_rule, "no metric in {expression}");
         for (metric, labels) in words {
             if metric == "up" {
                 continue; // added by Prometheus
             }
-            if metric.starts_with("kontiki_tenant") {
-                // These members have no tenants.
+            if metric.starts_with("kontiki_tenant")
+                || metric.starts_with("kontiki_duty")
+                || metric.starts_with("kontiki_certificate")
+            {
+                // These members have no tenants, no scheduled duties and no certificates.
                 let name = metric.strip_suffix("_bucket").unwrap_or(&metric);
                 assert!(metric_families().into_iter().any(|family| family.name == name), "there is no {metric}");
                 continue;
