@@ -8,10 +8,12 @@ use std::collections::BTreeSet;
 
 use bytes::{Buf, Bytes};
 use kontiki_engine::COMMAND;
-use kontiki_txn::{Fault, Timestamp, key_of_put};
+use kontiki_txn::{Fault, Timestamp, is_deletion, key_of_put};
 use serde::{Deserialize, Serialize};
 
-use crate::api::{Column, Keyspace, Plan, RangeId, RangeInfo, Row, Span, StoreId, StoreInfo, StoreState};
+use crate::api::{
+    Column, Keyspace, KeyspaceDeletion, Plan, RangeId, RangeInfo, Row, Span, StoreId, StoreInfo, StoreState,
+};
 use crate::codec::{decode, encode_after};
 use crate::raw_value;
 use crate::record::{Bounds, Usage};
@@ -85,6 +87,13 @@ pub enum Update {
     },
     PutSetting(Bytes, Bytes),
     DeleteSettings(Span),
+    /// Sets or removes the deletion record of a keyspace, if the settings still have this revision. The response is `Done`, or
+    /// else the present revision. Earlier releases cannot decode this update.
+    KeyspaceDeletion {
+        revision: u64,
+        id: u32,
+        record: Option<KeyspaceDeletion>,
+    },
 }
 
 impl Command {
@@ -125,6 +134,14 @@ impl Command {
             Command::Swap { row, .. } => raw_value::expiry(&row.value) != Some(raw_value::DELETED),
             _ => false,
         }
+    }
+
+    /// True for a step of a transaction that deletes keys and writes no long value. The log's reserve is meant for these.
+    pub fn is_cleanup(&self) -> bool {
+        let Command::Write(changes) = self else { return false };
+        let mut written = changes.iter().filter_map(|(column, _, value)| Some((*column, value.as_ref()?)));
+        written.clone().all(|(column, _)| matches!(column, Column::Lock | Column::Write))
+            && written.any(|(_, content)| is_deletion(content))
     }
 
     /// The entry, with the engine's tag.
@@ -181,6 +198,22 @@ mod tests {
         assert!(takes_space(prewrite(30, MutationKind::Put, false)));
         assert!(!takes_space(Write::Commit { keys: vec!["k".into()], start: Timestamp(30), commit: Timestamp(31) }));
         assert!(!takes_space(Write::Rollback { keys: vec!["k".into()], start: Timestamp(40) }));
+    }
+
+    #[test]
+    fn the_locks_of_a_deletion_and_its_bookkeeping_are_cleanup() {
+        let is_cleanup = |first_kind, value_bytes: usize| {
+            let mutations = vec![
+                Mutation { kind: first_kind, key: "file".into(), ..Mutation::default() },
+                Mutation { key: "parent".into(), value: vec![1; value_bytes].into(), ..Mutation::default() },
+            ];
+            let write = Write::Prewrite(Prewrite { mutations, start: Timestamp(10), ..Prewrite::default() });
+            let rows = kontiki_txn::write(&Memory::default(), &write, kontiki_txn::Bounds::default()).unwrap().changes;
+            Command::Write(rows.into_iter().map(|row| (row.column.into(), row.key, row.value)).collect()).is_cleanup()
+        };
+        assert!(is_cleanup(MutationKind::Delete, 100));
+        assert!(!is_cleanup(MutationKind::Delete, 10_000));
+        assert!(!is_cleanup(MutationKind::Put, 100));
     }
 
     #[test]

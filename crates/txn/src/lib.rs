@@ -27,7 +27,7 @@ mod versions;
 pub use census::Census;
 pub use changes::{KeyChange, resolved_by_bounded_locks, resolved_by_locks};
 pub use memory::Memory;
-pub use record::{check_row, holder_of, key_of_put};
+pub use record::{check_row, holder_of, is_deletion, key_of_put};
 pub use reply::{Acquired, ConflictReason, KeyError, Kind, LockInfo, Pair, Reply, Secondaries, Status, Version, Wait};
 pub use request::{
     Acquire, Bounds, CheckStatus, Guard, Isolation, Mutation, MutationKind, Prewrite, Read, View, Write,

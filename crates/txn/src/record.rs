@@ -111,6 +111,12 @@ pub fn holder_of(lock: &[u8]) -> Option<Timestamp> {
     postcard::take_from_bytes::<(Kind, Timestamp)>(lock).ok().map(|((_, start), _)| start)
 }
 
+/// True if the content of a lock or a version deletes its key.
+#[must_use]
+pub fn is_deletion(content: &[u8]) -> bool {
+    matches!(postcard::take_from_bytes::<Kind>(content), Ok((Kind::Delete, _)))
+}
+
 fn encode(content: &impl Serialize) -> Bytes {
     postcard::to_stdvec(content).expect("numbers and bytes can always be encoded").into()
 }

@@ -129,6 +129,8 @@ impl Catalog {
 fn update_head(chosen: &mut Chosen) -> Result<(), RestoreError> {
     let ended = chosen.segments.iter().copied().rfind(|segment| segment.until <= chosen.at);
     let segments: BTreeSet<Segment> = chosen.segments.last().copied().into_iter().chain(ended).collect();
+    let of_backup = chosen.manifest.head.settings.clone();
+    let mut latest = of_backup.clone();
     for segment in segments {
         let head = &mut chosen.manifest.head;
         let read = chosen.repository.read_segment(&segment, |block| {
@@ -139,14 +141,17 @@ fn update_head(chosen: &mut Chosen) -> Result<(), RestoreError> {
                 }
                 Block::Decisions(decisions) if Some(segment) == ended => {
                     head.settings.retain(|(key, _)| !Policy::is_decision(key));
-                    head.settings.extend(decisions);
+                    head.settings.extend(decisions.clone());
+                    latest = decisions;
                 }
+                Block::Decisions(decisions) => latest = decisions,
                 _ => {}
             }
             true
         });
         read.map_err(|cause| chosen.unusable_segment(cause, &segment))?;
     }
+    chosen.manifest.head.rewind_deletions(chosen.at, &of_backup, &latest);
     chosen.manifest.head.timestamp = chosen.manifest.head.timestamp.max(chosen.at);
     Ok(())
 }

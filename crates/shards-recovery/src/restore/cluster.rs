@@ -239,7 +239,8 @@ impl<'a> Restore<'a> {
     /// Gives placement what it must know before the rows, and makes the ranges.
     async fn prepare(&self) -> Result<(), Error> {
         let Target { client, observer, .. } = self.target;
-        let Head { timestamp, safe_point, keyspaces, settings, bounds, .. } = self.head.clone();
+        let Head { timestamp, safe_point, settings, bounds, .. } = self.head.clone();
+        let keyspaces = self.head.keyspaces_with_tombstones();
         client.call(Request::Steer(Steer::Restore { timestamp, safe_point, keyspaces })).await?;
         for (key, value) in settings.into_iter().filter(|(key, _)| !Policy::span_of_rights().contains(key)) {
             self.target.ask(Placement::PutSetting(key, value)).await?;

@@ -162,7 +162,7 @@ pub(super) enum Command {
         #[arg(value_parser = value_parser!(u64).range(1..))]
         number: u64,
     },
-    /// List and create keyspaces (API version 2), and set their quotas and retention periods
+    /// List, create and delete keyspaces (API version 2), and set their quotas and retention periods
     #[command(subcommand)]
     Keyspace(KeyspaceCommand),
     /// Manage access control for client certificates. Every client has full access until the first permission is
@@ -279,6 +279,20 @@ pub(super) enum KeyspaceCommand {
         name: String,
         #[command(flatten)]
         limits: LimitArgs,
+    },
+    /// Delete a keyspace. Its clients are rejected immediately, and its data is removed after a grace period
+    Delete {
+        /// Name of the keyspace
+        name: String,
+        /// Grace period during which `keyspace undelete` can recover the keyspace, such as 12h or 7d. With 0s, the
+        /// deletion is permanent
+        #[arg(long, value_name = "DURATION", default_value = "7d", value_parser = kontiki_backups::time::span_of)]
+        keep: Duration,
+    },
+    /// Recover a deleted keyspace during its grace period
+    Undelete {
+        /// Name of the keyspace
+        name: String,
     },
 }
 

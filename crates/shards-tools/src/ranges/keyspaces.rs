@@ -1,19 +1,25 @@
-//! `keyspace`: lists and creates keyspaces, and sets their limits.
+//! `keyspace`: lists, creates and deletes keyspaces, and sets their limits.
 
+use std::time::Duration;
+
+use kontiki_backups::time::show;
 use kontiki_cli::Failure;
 use kontiki_cli::output::gotext::{duration, size};
 use kontiki_cli::output::table::Table;
 use kontiki_health::exact_size;
-use kontiki_shards::{Decision, Keyspace, Response, Scope, Span, Steer};
+use kontiki_shards::{Decision, Keyspace, KeyspaceChange, Policy, RangeInfo, Response, Scope, Span, Steer};
 use kontiki_tikv::operator::keys;
 use kontiki_txn::Timestamp;
 use serde_json::{Value, json};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::answer::{Answer, time};
 use super::args::{LimitArgs, OrNone};
 use super::cluster::{Cluster, failed, unexpected};
 use super::status::POLICY_TIMEOUT;
+
+/// How long a deletion without a grace period waits for the name to become free.
+const EXPIRY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The limits and safe points are shown only if there are any.
 pub async fn list(cluster: &Cluster) -> Answer {
@@ -21,9 +27,12 @@ pub async fn list(cluster: &Cluster) -> Answer {
     let policy = timeout(POLICY_TIMEOUT, cluster.client.policy()).await.ok().and_then(Result::ok).unwrap_or_default();
     let usual = policy.keep(status.stores.iter().map(|store| &store.info));
     let has_more = !policy.keyspaces.is_empty() || !policy.safe_points.is_empty() || usual.is_some();
-    let ranges = if has_more { cluster.client.ranges(Span::default()).await.ok() } else { None };
+    let needs_sizes = has_more || !policy.deletions.is_empty();
+    let ranges = if needs_sizes { cluster.client.ranges(Span::default()).await.ok() } else { None };
     let (mut rows, mut all) = (Vec::new(), Vec::new());
-    for Keyspace { id, name } in &status.keyspaces {
+    for Keyspace { id, name } in status.keyspaces.iter().filter(|keyspace| !policy.deletions.contains_key(&keyspace.id))
+    {
+        let usual = usual.filter(|_| !policy.has_keyspace_level_gc(Scope::Keyspace(*id)));
         let limits = policy.keyspaces.get(id);
         let (keep, quota) = (limits.and_then(|it| it.keep).or(usual), limits.and_then(|it| it.quota_bytes));
         // Other keyspaces may share their ranges.
@@ -47,7 +56,70 @@ pub async fn list(cluster: &Cluster) -> Answer {
         }));
     }
     let titles = &["id", "name", "data", "quota", "keeps versions", "safe point"][..if has_more { 6 } else { 2 }];
-    Answer::new(Table::new(titles, rows).draw(), json!({ "keyspaces": Value::from(all) }))
+    let mut text = Table::new(titles, rows).draw();
+    let deleted = list_deleted(&policy, &ranges.unwrap_or_default(), &mut text);
+    let mut listed = json!({ "keyspaces": Value::from(all) });
+    if !deleted.is_empty() {
+        listed["deleted"] = deleted.into();
+    }
+    Answer::new(text, listed)
+}
+
+/// Describes the deleted keyspaces that still have data, and adds a line for each to the text.
+fn list_deleted(policy: &Policy, ranges: &[RangeInfo], text: &mut String) -> Vec<Value> {
+    let mut deleted = Vec::new();
+    for (id, deletion) in &policy.deletions {
+        let until_ms = policy.end_of_grace_ms(deletion);
+        // Until the keyspace has been split off, its data counts toward a range that it shares.
+        let has_data = |range: &RangeInfo| {
+            range.bytes > 0 && Scope::spans(*id).iter().any(|own| own.intersect(&range.descriptor.span).is_some())
+        };
+        let (state, outlook) = match deletion.expired {
+            None => ("deleted", format!("It can be undeleted until {}", show(until_ms))),
+            Some(_) if ranges.iter().any(has_data) => ("removing", "Its data is being removed".to_owned()),
+            Some(_) => continue,
+        };
+        *text += &format!("\nKeyspace {} (ID {id}) is deleted. {outlook}.", keys::quote(deletion.name.as_bytes()));
+        deleted.push(json!({ "id": id, "name": deletion.name, "state": state, "until_ms": until_ms }));
+    }
+    deleted
+}
+
+pub async fn delete(cluster: &Cluster, name: &str, grace: Duration) -> Result<Answer, Failure> {
+    let id = cluster.keyspace(name)?;
+    cluster.client.change_keyspace(id, KeyspaceChange::Delete(grace)).await.map_err(failed)?;
+    let policy = cluster.client.policy().await.map_err(failed)?;
+    let Some(deletion) = policy.deletions.get(&id) else {
+        return Err(Failure::error("the keyspace was deleted, but another administrator has already undeleted it"));
+    };
+    let until_ms = policy.end_of_grace_ms(deletion);
+    let outlook = if !grace.is_zero() {
+        format!("You can recover it with `kontiki ranges keyspace undelete` until {}", show(until_ms))
+    } else if timeout(EXPIRY_TIMEOUT, until_name_is_free(cluster, id)).await.is_ok() {
+        "Its data is being removed".to_owned()
+    } else {
+        "The removal of its data has not started yet: see `kontiki ranges keyspace list`".to_owned()
+    };
+    let text = format!("Deleted keyspace {} (ID {id}). {outlook}.", keys::quote(name.as_bytes()));
+    Ok(Answer::new(text, json!({ "id": id, "name": name, "state": "deleted", "until_ms": until_ms })))
+}
+
+async fn until_name_is_free(cluster: &Cluster, id: u32) {
+    while !cluster.current().await.is_ok_and(|status| status.keyspaces.iter().all(|keyspace| keyspace.id != id)) {
+        sleep(Duration::from_millis(100)).await;
+    }
+}
+
+pub async fn undelete(cluster: &Cluster, name: &str) -> Result<Answer, Failure> {
+    let quoted = keys::quote(name.as_bytes());
+    let policy = cluster.client.policy().await.map_err(failed)?;
+    let Some((id, _)) = policy.deletions.iter().rfind(|(_, deletion)| deletion.name == name) else {
+        return Err(Failure::error(format!(
+            "there is no deleted keyspace {quoted}: see `kontiki ranges keyspace list`"
+        )));
+    };
+    cluster.client.change_keyspace(*id, KeyspaceChange::Undelete).await.map_err(failed)?;
+    Ok(Answer::new(format!("Recovered keyspace {quoted} (ID {id})."), json!({ "id": id, "name": name })))
 }
 
 pub async fn create(cluster: &Cluster, name: &str, limits: &LimitArgs) -> Result<Answer, Failure> {

@@ -161,12 +161,13 @@ pub async fn collect_garbage(cluster: &Cluster, keep: Duration, by_timestamps: b
     let entries = [cluster.settings(holds::span()).await?, cluster.settings(Hold::scoped_span()).await?].concat();
     let safe_point = cluster.client.collect_garbage(holds::allowed(&entries, wanted, now)).await.map_err(txn_failed)?;
     let at = format!("{} ({safe_point})", time(safe_point));
+    let policy = cluster.client.policy().await.map_err(failed)?;
     let mut text = match safe_point.cmp(&wanted) {
         Ordering::Greater => format!("The safe point is already at {at} and cannot move backwards."),
         Ordering::Equal => {
             format!("The safe point is at {at}. The stores will remove older versions in the background.")
         }
-        Ordering::Less if cluster.client.policy().await.map_err(failed)?.promised(Scope::All).is_some() => format!(
+        Ordering::Less if policy.promised(Scope::All).is_some() || policy.has_keyspace_level_gc(Scope::All) => format!(
             "The cluster-wide safe point advanced only to {at}, because a keyspace or a service keeps versions for \
              longer. `kontiki ranges keyspace list` shows the safe point of each keyspace."
         ),

@@ -78,6 +78,10 @@ async fn answer(args: &RangesArgs) -> Result<Answer, Failure> {
         Command::Keyspace(KeyspaceCommand::Create { name, limits }) => {
             keyspaces::create(&open().await?, name, limits).await
         }
+        Command::Keyspace(KeyspaceCommand::Delete { name, keep }) => {
+            keyspaces::delete(&open().await?, name, *keep).await
+        }
+        Command::Keyspace(KeyspaceCommand::Undelete { name }) => keyspaces::undelete(&open().await?, name).await,
         Command::Keyspace(KeyspaceCommand::Set { name, limits }) => keyspaces::set(&open().await?, name, limits).await,
         Command::Access(AccessCommand::List) => access::list(&open().await?).await,
         Command::Access(AccessCommand::Grant(rights)) => access::grant(&open().await?, rights).await,

@@ -6,6 +6,7 @@ use kontiki_txn::{KeyChange, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::api::error::Error;
+use crate::api::keyspaces::KeyspaceChange;
 use crate::api::range::{Epoch, RangeId, Target};
 use crate::api::span::Span;
 
@@ -19,6 +20,10 @@ pub enum ExtendedRequest {
     Confirm(Vec<Claim>),
     /// `Bytes`: for the [handler](crate::Store::handle_backups_with) of backups.
     Backup(Bytes),
+    /// `Done`: changes the keyspace with this ID.
+    ChangeKeyspace(u32, KeyspaceChange),
+    /// `Done`. A store of an earlier release cannot decode this request, and rejects it.
+    SupportsKeyspaceChanges,
 }
 
 /// The response to an [`ExtendedRequest`].
@@ -31,6 +36,8 @@ pub enum ExtendedResponse {
     Confirmed(Vec<bool>),
     /// Bytes that only the handler and its caller understand.
     Bytes(Bytes),
+    /// The request has succeeded.
+    Done,
 }
 
 /// Asks for the next changes of some spans.

@@ -12,8 +12,9 @@ use bytes::Bytes;
 use kontiki_txn::Timestamp;
 
 use crate::api::cluster::{StoreId, StoreInfo, StoreState};
-use crate::api::discontinuity::Discontinuity;
+use crate::api::discontinuity::{Discontinuity, DiscontinuityCause};
 use crate::api::holds::Hold;
+use crate::api::keyspaces::{GcManagement, KeyspaceDeletion};
 use crate::api::permissions::{Right, Rights};
 use crate::api::request::Placement;
 use crate::api::response::Setting;
@@ -44,6 +45,8 @@ pub struct KeyspaceLimits {
     pub keep: Option<Duration>,
     /// It takes no new data while one replica of it has more bytes.
     pub quota_bytes: Option<u64>,
+    /// Who advances its safe point. By default, both the cluster and its own clients do.
+    pub gc_management: Option<GcManagement>,
 }
 
 /// What operators have decided.
@@ -56,6 +59,8 @@ pub struct Policy {
     pub leader_zones: Vec<String>,
     /// The keyspaces that have limits, by their numbers.
     pub keyspaces: BTreeMap<u32, KeyspaceLimits>,
+    /// The keyspaces that have been deleted, by their numbers.
+    pub deletions: BTreeMap<u32, KeyspaceDeletion>,
     /// Safe points that apply where they are later than that of the whole cluster.
     pub safe_points: BTreeMap<Scope, Timestamp>,
     /// The rights of each common name. If there are none, everybody may do everything.
@@ -159,12 +164,13 @@ impl Policy {
         Span::with_prefix(format!("{PREFIX}store/").as_bytes())
     }
 
-    /// True if a setting has a right, a limit or the zones for leaders.
+    /// True if a setting has a right, a limit, the deletion of a keyspace or the zones for leaders.
     #[must_use]
     pub fn is_decision(key: &[u8]) -> bool {
         let is_of = |rest: &[u8], kind: &str| rest.starts_with(kind.as_bytes());
         let rest = key.strip_prefix(PREFIX.as_bytes());
-        rest.is_some_and(|rest| ["right/", "keep/", "quota/", "leader-zones"].iter().any(|kind| is_of(rest, kind)))
+        let kinds = ["right/", "keep/", "quota/", "gc/", "deleted/", "leader-zones"];
+        rest.is_some_and(|rest| kinds.iter().any(|kind| is_of(rest, kind)))
     }
 
     /// The setting that records a safe point. These keys have the order of their timestamps, and the last one counts. So a
@@ -173,16 +179,31 @@ impl Policy {
         format!("{PREFIX}safe-point/{scope}/{:020}", safe_point.0).into()
     }
 
+    pub(crate) fn gc_management_key(keyspace: u32) -> Bytes {
+        format!("{PREFIX}gc/{keyspace}").into()
+    }
+
+    /// The setting that exists once a store has confirmed that it understands changes of keyspaces.
+    pub(crate) fn keyspace_support_key(store: StoreId) -> Bytes {
+        format!("{PREFIX}store/{store}/keyspace-changes").into()
+    }
+
     /// Reads the policy from settings. Of others among them only holds count: a keyspace with one needs ranges of its own.
     pub fn read<'s>(settings: impl IntoIterator<Item = &'s Setting>) -> Policy {
         let (mut policy, mut scopes) = (Policy::default(), BTreeSet::new());
         for setting @ Setting { key, value, .. } in settings {
             scopes.extend(Hold::read_scoped(setting).map(|(scope, _)| scope));
             policy.discontinuities.extend(Discontinuity::read(key, value));
+            policy.deletions.extend(KeyspaceDeletion::read(key, value));
             let Some(key) = key.strip_prefix(PREFIX.as_bytes()) else { continue };
             if let (Ok(key), Ok(value)) = (str::from_utf8(key), str::from_utf8(value)) {
                 policy.take(key, value);
             }
+        }
+        // The limits of a permanently deleted keyspace hold nothing back, and its data is dropped range by range.
+        for (id, _) in policy.deletions.iter().filter(|(_, deletion)| deletion.expired.is_some()) {
+            policy.keyspaces.remove(id);
+            scopes.insert(Scope::Keyspace(*id));
         }
         let collected = scopes.iter().chain(policy.safe_points.keys()).filter_map(|scope| match scope {
             Scope::Keyspace(number) => Some(*number),
@@ -206,6 +227,9 @@ impl Policy {
             }
             ("quota", number) => {
                 self.keyspaces.entry(number.parse().ok()?).or_default().quota_bytes = value.parse().ok()
+            }
+            ("gc", number) => {
+                self.keyspaces.entry(number.parse().ok()?).or_default().gc_management = GcManagement::named(value);
             }
             ("safe-point", rest) => {
                 let (scope, safe_point) = rest.split_once('/')?;
@@ -271,6 +295,38 @@ impl Policy {
     #[must_use]
     pub fn safe_point(&self, scope: Scope, of_cluster: Timestamp) -> Timestamp {
         self.safe_points.get(&scope).map_or(of_cluster, |own| of_cluster.max(*own))
+    }
+
+    /// Who advances the safe point of a keyspace, if that has been configured.
+    #[must_use]
+    pub fn gc_management(&self, keyspace: u32) -> Option<GcManagement> {
+        self.keyspaces.get(&keyspace)?.gc_management
+    }
+
+    /// True if a scope has keys that cluster-wide garbage collection must leave alone.
+    #[must_use]
+    pub fn has_keyspace_level_gc(&self, scope: Scope) -> bool {
+        let manages_itself = |id: &u32| self.gc_management(*id) == Some(GcManagement::KeyspaceLevel);
+        match scope {
+            Scope::All => self.keyspaces.keys().any(manages_itself),
+            Scope::Keyspace(id) => manages_itself(&id),
+            Scope::Unnamed => false,
+        }
+    }
+
+    /// When the grace period of a deleted keyspace ends, in milliseconds since 1970. It begins again after a restore or a forced
+    /// recovery, because either can bring back a deletion that an operator has since reverted.
+    #[must_use]
+    pub fn end_of_grace_ms(&self, deletion: &KeyspaceDeletion) -> u64 {
+        let recoveries = self.discontinuities.iter().filter(|event| event.cause == DiscontinuityCause::ForcedRecovery);
+        let began = recoveries.map(|event| event.at).fold(deletion.deleted.max(self.restored), Timestamp::max);
+        began.physical().saturating_add(deletion.grace_ms)
+    }
+
+    /// True if a keyspace is permanently deleted, and no backup or other service needs its data any more.
+    pub(crate) fn may_remove_data(&self, keyspace: u32, cluster_safe_point: Timestamp) -> bool {
+        let expired = self.deletions.get(&keyspace).and_then(|deletion| deletion.expired);
+        expired.is_some_and(|expired| self.safe_point(Scope::Keyspace(keyspace), cluster_safe_point) >= expired)
     }
 
     /// True if a range must begin at this bound, so that a keyspace has ranges of its own.

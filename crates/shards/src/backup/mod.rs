@@ -7,6 +7,7 @@
 mod blocks;
 mod capture;
 mod contents;
+mod keyspaces;
 mod layers;
 mod manifest;
 

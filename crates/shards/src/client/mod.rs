@@ -10,6 +10,7 @@ mod cursor;
 mod error;
 mod feed;
 mod heartbeat;
+mod keyspaces;
 mod raw;
 mod reads;
 mod resolve;

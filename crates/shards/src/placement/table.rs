@@ -7,8 +7,8 @@ use kontiki_txn::{Fault, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::api::{
-    Closure, Error, Keyspace, RESTORE_MARK, RangeId, Response, Row, Scope, Setting, Span, StoreId, StoreInfo,
-    StoreState,
+    Closure, Error, Hold, Keyspace, KeyspaceDeletion, RESTORE_MARK, RangeId, Response, Row, Scope, Setting, Span,
+    StoreId, StoreInfo, StoreState,
 };
 use crate::codec::{decode, encode};
 use crate::command::Update;
@@ -112,6 +112,16 @@ impl Table {
 
     /// All keyspaces, in the order of their numbers.
     pub fn keyspaces(&self) -> Vec<Keyspace> {
+        self.keyspaces_with_tombstones().into_iter().filter(|keyspace| !keyspace.is_tombstone()).collect()
+    }
+
+    /// The record of a deleted keyspace.
+    pub fn deletion(&self, id: u32) -> Option<KeyspaceDeletion> {
+        let setting = self.settings.get(&KeyspaceDeletion::key(id))?;
+        KeyspaceDeletion::read(&setting.key, &setting.value).map(|(_, deletion)| deletion)
+    }
+
+    fn keyspaces_with_tombstones(&self) -> Vec<Keyspace> {
         let others = self.keyspaces.iter().map(|(id, name)| Keyspace { id: *id, name: name.clone() });
         [Keyspace { id: 0, name: "DEFAULT".to_owned() }].into_iter().chain(others).collect()
     }
@@ -218,6 +228,10 @@ impl Table {
             Update::Restore { timestamp, safe_point, keyspaces } => {
                 self.restore(timestamp, safe_point, keyspaces, rows)?
             }
+            Update::KeyspaceDeletion { revision, .. } if revision != globals.revision => {
+                return Ok(Response::Number(globals.revision));
+            }
+            Update::KeyspaceDeletion { id, record, .. } => self.set_deletion(id, record, rows)?,
             Update::PutSetting(key, value) => return self.put_setting(key, value, rows).map(Response::Number),
             Update::DeleteSettings(span) => {
                 let (gone, kept) =
@@ -318,6 +332,25 @@ impl Table {
         Ok(id.into())
     }
 
+    fn set_deletion(&mut self, id: u32, record: Option<KeyspaceDeletion>, rows: &mut Changes) -> Result<(), Error> {
+        if let Some(permanent) = self.deletion(id).filter(|deletion| deletion.expired.is_some()) {
+            return invalid(permanent.explain(id));
+        }
+        let key = KeyspaceDeletion::key(id);
+        let Some(record) = record else {
+            return self.change(Update::DeleteSettings(Span::only(&key)), rows).map(drop);
+        };
+        self.put_setting(key, record.value(), rows)?;
+        if record.expired.is_some() {
+            self.add_keyspace(id, Keyspace::tombstone(id).name, rows);
+            // Its clients are gone, and would never remove their GC barriers and their own settings.
+            for prefix in [Hold::key(Scope::Keyspace(id), b""), format!("/keyspaces/tidb/{id}/").into()] {
+                self.change(Update::DeleteSettings(Span::with_prefix(&prefix)), rows)?;
+            }
+        }
+        Ok(())
+    }
+
     fn restore(
         &mut self,
         timestamp: Timestamp,
@@ -325,7 +358,7 @@ impl Table {
         keyspaces: Vec<Keyspace>,
         rows: &mut Changes,
     ) -> Result<(), Error> {
-        let known = self.keyspaces();
+        let known = self.keyspaces_with_tombstones();
         let clashes = |new: &&Keyspace| known.iter().any(|known| (known.id == new.id) != (known.name == new.name));
         if let Some(Keyspace { id, name }) = keyspaces.iter().find(clashes) {
             return invalid(format!(

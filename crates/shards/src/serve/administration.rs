@@ -67,6 +67,13 @@ impl Core {
 
     async fn create_keyspace(&self, name: String, deadline: Duration) -> Result<Response, Error> {
         self.refresh_table_after_takeover(deadline).await?;
+        if self.policy().deletions.values().any(|deletion| deletion.name == name && deletion.expired.is_none()) {
+            return invalid(format!(
+                "the name {name:?} belongs to a deleted keyspace until its grace period expires: recover that keyspace \
+                 with `kontiki ranges keyspace undelete`, or remove it permanently with `kontiki ranges keyspace delete \
+                 NAME --keep 0s`"
+            ));
+        }
         let floor = {
             let table = self.table();
             let is_new = table.keyspaces().iter().all(|keyspace| keyspace.name != name);

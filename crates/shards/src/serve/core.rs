@@ -56,6 +56,8 @@ pub struct Core {
     pub damaged: Mutex<BTreeMap<RangeId, bool>>,
     /// The bytes and the quota of each keyspace that has one. Any lock may be held when this is taken.
     pub quotas: Mutex<BTreeMap<u32, (u64, u64)>>,
+    /// No other lock may be taken while this one is held.
+    pub headroom: Mutex<crate::serve::headroom::Headroom>,
     /// While writers are slowed, the time on the clock from which the next one may go on.
     pub next_write: Mutex<Duration>,
     pub backups: Mutex<BTreeMap<u64, Captured>>,
@@ -149,6 +151,7 @@ impl Core {
             healths: Mutex::default(),
             damaged: Mutex::default(),
             quotas: Mutex::default(),
+            headroom: Mutex::default(),
             next_write: Mutex::default(),
             backups: Mutex::default(),
             held_until: AtomicU64::new(0),

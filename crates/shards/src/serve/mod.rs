@@ -13,6 +13,8 @@ pub mod core;
 mod destruction;
 mod discontinuities;
 mod disks;
+mod headroom;
+pub mod keyspaces;
 mod placement;
 mod prefetch;
 mod quotas;
@@ -49,6 +51,9 @@ impl Core {
                 if self.is_closed.load(Relaxed) {
                     Box::pin(self.admit(&operation, deadline)).await?;
                 }
+                if keyspaces::refusal(self, &operation).is_some() {
+                    Box::pin(keyspaces::confirm_refusal(self, &operation)).await?;
+                }
                 if let Operation::Read(read) = &operation
                     && target.any_replica
                     && let Some(reply) = self.read_resolved(target, read)
@@ -76,6 +81,10 @@ impl Core {
             ExtendedRequest::Confirm(claims) => {
                 Ok(ExtendedResponse::Confirmed(claims.iter().map(|it| self.confirm_claim(it)).collect()))
             }
+            ExtendedRequest::ChangeKeyspace(id, change) => {
+                Box::pin(keyspaces::change(self, id, change)).await.map(|()| ExtendedResponse::Done)
+            }
+            ExtendedRequest::SupportsKeyspaceChanges => Ok(ExtendedResponse::Done),
             ExtendedRequest::Backup(bytes) => match self.backup_handler.get() {
                 Some(handler) => handler(bytes).await.map(ExtendedResponse::Bytes),
                 None => Err(Error::Invalid(format!(

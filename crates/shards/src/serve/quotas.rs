@@ -3,6 +3,7 @@
 use crate::api::{Error, Keyspace, Scope, Span};
 use crate::lock::lock;
 use crate::serve::core::Core;
+use crate::serve::headroom;
 
 impl Core {
     /// Adds up the ranges of the keyspaces that have quotas.
@@ -16,6 +17,7 @@ impl Core {
         };
         let fills = limited.map(fill).collect();
         *lock(&self.quotas) = fills;
+        headroom::review(self);
     }
 
     /// The bytes and the quota of the keyspace to which a range belongs, if it has one.
@@ -29,8 +31,22 @@ impl Core {
         let Some((bytes, quota)) = self.quota_of(span).filter(|(bytes, quota)| bytes > quota) else { return Ok(()) };
         Err(Error::Invalid(format!(
             "the keyspace is full: it holds {bytes} bytes, and its quota is {quota} bytes. Delete data, or ask an \
-             administrator to raise the quota with `kontiki ranges keyspace set`. Data deleted by transactions takes \
-             up space until the keyspace's retention period (--keep) has passed"
+             administrator to raise the quota with `kontiki ranges keyspace set`. {}",
+            self.explain_retention(span)
         )))
+    }
+
+    fn explain_retention(&self, span: &Span) -> String {
+        let policy = self.policy();
+        let scope = Scope::keyspace_of_range(span).map_or(Scope::Unnamed, Scope::Keyspace);
+        let usual = policy.keep(self.stores.borrow().iter()).filter(|_| !policy.has_keyspace_level_gc(scope));
+        let when = match policy.promised(scope).or(usual) {
+            Some(keep) => format!("after the retention period of {} seconds: shorten it", keep.as_secs()),
+            None => "which is not scheduled for this keyspace: set a retention period".to_owned(),
+        };
+        format!(
+            "Data deleted by transactions counts until garbage collection, {when} with --keep. Until then, deletions \
+             that also write have only limited headroom"
+        )
     }
 }

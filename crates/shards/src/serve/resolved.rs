@@ -3,9 +3,9 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use kontiki_raft::NodeId;
-use kontiki_txn::{Isolation, Read, Reply, key};
+use kontiki_txn::{Isolation, Read, Reply, Timestamp, key};
 
-use crate::api::{Claim, KEY_BYTES_MAX, RangeId, Resolved, Target};
+use crate::api::{Claim, KEY_BYTES_MAX, RangeId, Resolved, Span, Target};
 use crate::bug::{self, planted};
 use crate::serve::budget::{Budgeted, check_count};
 use crate::serve::core::Core;
@@ -28,6 +28,21 @@ impl Core {
             record.bounds.epoch == claim.epoch && bound == Some(replica.incarnation)
         });
         is_voter && state.term == claim.term && state.is_settled && !state.is_gone
+    }
+
+    /// The latest timestamp at which [`Core::read_resolved`] answers for every replica within these bounds.
+    pub fn safe_timestamp(&self, span: &Span) -> Option<Timestamp> {
+        let mut resolved = Vec::new();
+        for replica in self.ranges() {
+            let state = replica.state();
+            let Some(record) = state.record.as_ref().filter(|_| !state.is_gone) else { continue };
+            // Learners and ranges that are being merged away get no resolved timestamps.
+            let serves = record.configuration.is_voter(NodeId(self.id().0)) && !record.bounds.frozen;
+            if serves && record.bounds.span.intersect(span).is_some() {
+                resolved.push(state.resolved()?.at);
+            }
+        }
+        resolved.into_iter().min()
     }
 
     /// Answers a read at a timestamp that is resolved here. In every other case, also after an error, the read takes its usual way.

@@ -23,6 +23,7 @@ use crate::question::{Answer, Question};
 use crate::serve::budget::{Budgeted, check_count};
 use crate::serve::consensus::{Latched, check_size};
 use crate::serve::core::Core;
+use crate::serve::headroom;
 use crate::serve::routing::RequestContext;
 use crate::storage::RangeRows;
 
@@ -186,7 +187,7 @@ impl Core {
         if let Write::Prewrite(prewrite) = write {
             check_size(prewrite.mutations.iter().map(|mutation| mutation.key.len() + mutation.value.len()).sum())?;
             if prewrite.mutations.iter().any(|each| matches!(each.kind, MutationKind::Put | MutationKind::Insert)) {
-                self.check_quota(context)?;
+                headroom::admit(self, context, prewrite)?;
                 self.note_encoded_keys();
             }
         }

@@ -35,6 +35,7 @@ use tokio::sync::Notify;
 pub use self::layout::{Area, Layout, Piece, row_key};
 use self::memtable::Memtable;
 use self::room::Room;
+pub use self::room::margin_bytes;
 pub use self::rows::RangeRows;
 pub(crate) use self::unusable::foreign_log;
 pub use self::unusable::{REPLACE, Unusable};

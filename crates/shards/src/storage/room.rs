@@ -17,6 +17,11 @@ const MARGIN_DIVISOR: u64 = 20;
 const MARGIN_BYTES_MAX: u64 = 1 << 30;
 const RESERVE_BYTES_MIN: u64 = 64 << 10;
 
+/// The bytes that are still free when a disk with this capacity counts as full.
+pub fn margin_bytes(capacity: u64) -> u64 {
+    (capacity / MARGIN_DIVISOR).min(MARGIN_BYTES_MAX)
+}
+
 pub struct Room {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
@@ -77,7 +82,7 @@ impl Room {
             let space = self.disk.space(&self.dir);
             *lock(&self.space) = space;
             let Some(DiskSpace { available, capacity }) = space else { return Some(u64::MAX) };
-            available.checked_sub((capacity / MARGIN_DIVISOR).min(MARGIN_BYTES_MAX) + demand.unsaved + missing)
+            available.checked_sub(margin_bytes(capacity) + demand.unsaved + missing)
         };
         let mut left = spare(wanted.saturating_sub(reserved));
         if wanted < reserved || wanted > reserved && left.is_some() {

@@ -36,6 +36,12 @@ impl Store {
         self.hold_safe_point_in(Scope::All, service, wanted, ttl).await
     }
 
+    /// The scopes to which cluster-wide garbage collection applies: all but the keyspaces that manage their own.
+    #[must_use]
+    pub fn unified_scopes(&self) -> Vec<Scope> {
+        self.0.unified_scopes()
+    }
+
     /// [`Store::safe_points`] for some keys.
     ///
     /// # Errors

@@ -175,6 +175,13 @@ impl Store {
         change(&mut crate::lock::lock(&self.0.profile));
     }
 
+    /// The latest timestamp at which this store's replicas within these bounds can all be read without any other store. `None` if
+    /// the store has no such replica, or if one of them has no resolved timestamp yet.
+    #[must_use]
+    pub fn safe_timestamp(&self, span: &Span) -> Option<kontiki_txn::Timestamp> {
+        self.0.safe_timestamp(span)
+    }
+
     /// Work in the background that needs other stores: collecting garbage when its time has come, and the resolved timestamps of
     /// change feeds. Run it beside the [other tasks](Opened::tasks), with a client that reaches all stores. It ends when the store
     /// has stopped. [`LocalCluster`](crate::LocalCluster) and the server of `kontiki-tikv` do that themselves.

@@ -9,6 +9,7 @@ use crate::api::{Hold, Scope, Span};
 use crate::client::{Client, TxnError};
 use crate::serve::core::Core;
 use crate::serve::safe_points::before;
+use crate::upkeep::deleted_keyspaces;
 
 /// Each step lets the stores search the ranges that have changed. So a safe point moves in steps of this part of its time to keep,
 const STEPS: u32 = 8;
@@ -21,7 +22,8 @@ pub async fn run(core: &Core, client: &Client) {
     let mut has_failed = false;
     loop {
         core.pause(core.settings.report_interval * if has_failed { REPORTS_AFTER_FAILURE } else { 1 }).await;
-        let result = step(core, client).await;
+        let removal = deleted_keyspaces::advance(core, client).await;
+        let result = step(core, client).await.and(removal);
         if let Some(error) = result.as_ref().err().filter(|_| !has_failed) {
             tracing::warn!(%error, "garbage collection of old versions failed; retrying");
         }
@@ -52,7 +54,7 @@ fn due(core: &Core, millis: u64) -> BTreeMap<Scope, Timestamp> {
     let holds: Vec<(Scope, Hold)> = table.settings.values().filter_map(Hold::read_scoped).collect();
     // How far a scope may go, and whether that is worth a step.
     let judge = |scope: Scope| {
-        let keep = policy.promised(scope).or(usual)?;
+        let keep = policy.promised(scope).or(usual.filter(|_| !policy.has_keyspace_level_gc(scope)))?;
         let wanted = before(millis, keep);
         let blocks = |(other, hold): &&(Scope, Hold)| {
             table.overlap(scope, *other) && hold.blocks(wanted, Timestamp::of_millis(millis))
@@ -64,6 +66,7 @@ fn due(core: &Core, millis: u64) -> BTreeMap<Scope, Timestamp> {
     let judged: Vec<_> = table.scopes_in(&Span::default()).into_iter().map(|scope| (scope, judge(scope))).collect();
     // Usually all scopes agree, and the safe point of the cluster is the only one.
     let common = judged.iter().map(|(_, judged)| judged.map(|(allowed, _)| allowed)).min().flatten();
+    let common = common.filter(|_| !policy.has_keyspace_level_gc(Scope::All));
     let steps = judged
         .into_iter()
         .filter_map(|(scope, judged)| judged.filter(|(_, is_due)| *is_due).map(|(to, _)| (scope, to)));

@@ -5,6 +5,7 @@ mod blockers;
 mod collector;
 mod compaction;
 mod comparison;
+mod deleted_keyspaces;
 mod destructions;
 mod digests;
 mod heartbeat;

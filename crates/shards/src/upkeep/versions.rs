@@ -15,6 +15,7 @@ use crate::api::{Error, RESTORE_MARK, RangeId};
 use crate::record::Usage;
 use crate::serve::core::Core;
 use crate::serve::routing::RequestContext;
+use crate::upkeep::deleted_keyspaces;
 
 /// The search pauses after so many rows.
 const ROWS_AT_A_TIME: usize = 512;
@@ -52,6 +53,7 @@ pub async fn run(core: Arc<Core>) {
 }
 
 async fn look(core: &Core, context: &RequestContext, last: &mut Option<Known>, budget: &mut u64) -> Result<(), Error> {
+    deleted_keyspaces::drop_rows(core, context).await?;
     let usage = || Ok::<_, Error>(context.check(&context.replica.state())?.usage);
     let (now, safe_point) = (usage()?, core.safe_point_in(&context.span));
     let has_moved = safe_point > last.as_ref().map_or(Timestamp::ZERO, |last| last.collected);

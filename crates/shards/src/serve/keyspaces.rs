@@ -1,0 +1,138 @@
+//! Records changes of keyspaces, and rejects the clients of deleted ones. `upkeep/deleted_keyspaces.rs` removes their data.
+
+use bytes::Bytes;
+use futures_util::future::try_join_all;
+use kontiki_txn::{Read, Write};
+
+use crate::api::{
+    Error, ExtendedRequest, KeyspaceChange, KeyspaceDeletion, Operation, Policy, Raw, Response, Scope, Space, Span,
+    StoreId, StoreState,
+};
+use crate::command::Update;
+use crate::lock::lock;
+use crate::serve::core::Core;
+
+pub(super) async fn change(core: &Core, id: u32, change: KeyspaceChange) -> Result<(), Error> {
+    core.refresh_table_after_takeover(core.deadline()).await?;
+    let known = core.table().keyspaces().into_iter().find(|keyspace| keyspace.id == id);
+    let Some(keyspace) = known else {
+        let deleted = core.policy().deletions.get(&id).map(|deletion| deletion.explain(id));
+        return Err(Error::Invalid(deleted.unwrap_or_else(|| format!("there is no keyspace with ID {id}"))));
+    };
+    let wanted = match change {
+        KeyspaceChange::Delete(_) if id == 0 => {
+            return Err(Error::Invalid("the keyspace DEFAULT cannot be deleted: delete its keys instead".to_owned()));
+        }
+        KeyspaceChange::Delete(grace) => Some(KeyspaceDeletion {
+            name: keyspace.name,
+            deleted: core.timestamps(1, core.deadline()).await?,
+            grace_ms: u64::try_from(grace.as_millis()).unwrap_or(u64::MAX),
+            expired: None,
+        }),
+        KeyspaceChange::Undelete => None,
+        KeyspaceChange::ManageGc(management) => {
+            check_releases(core).await?;
+            let key = Policy::gc_management_key(id);
+            let update = match management {
+                Some(management) => Update::PutSetting(key, management.name().into()),
+                None => Update::DeleteSettings(Span::only(&key)),
+            };
+            return core.update(update, core.deadline()).await.map(drop);
+        }
+    };
+    check_releases(core).await?;
+    let deadline = core.deadline();
+    let mut is_in_doubt = false;
+    loop {
+        let revision = core.table().globals.revision;
+        match core.update(Update::KeyspaceDeletion { revision, id, record: wanted.clone() }, deadline).await {
+            Ok(Response::Done) => return Ok(()),
+            // The update may have been repeated, and then it was its own first attempt that changed the revision.
+            Ok(_) => is_in_doubt = true,
+            Err(Error::Unavailable(reason)) if is_in_doubt => return Err(Error::Unknown(reason)),
+            Err(error) => return Err(error),
+        }
+    }
+}
+
+/// Fails unless every store understands changes of keyspaces. A store of an earlier release would stop at the log entry of a
+/// deletion, and would collect garbage that a keyspace manages itself.
+pub async fn check_releases(core: &Core) -> Result<(), Error> {
+    let stores = core.stores.borrow().clone();
+    let present = stores.iter().filter(|store| store.state != StoreState::Removed);
+    let checks: Vec<_> = present.map(|store| check_release(core, store.id)).collect();
+    try_join_all(checks).await.map(drop)
+}
+
+/// The answer is recorded, so that a later outage of the store cannot prevent an undelete.
+async fn check_release(core: &Core, store: StoreId) -> Result<(), Error> {
+    let key = Policy::keyspace_support_key(store);
+    let was_confirmed = core.table().settings.contains_key(&key);
+    let client = lock(&core.own_client).upgrade();
+    let client = client.ok_or_else(|| Error::Unavailable(format!("store {} is still starting", core.id())))?;
+    let probe = client.call_extended(store, ExtendedRequest::SupportsKeyspaceChanges);
+    match client.within(2 * core.settings.election_timeout(), probe).await {
+        Some(Err(Error::Invalid(reason))) => Err(Error::Invalid(format!(
+            "store {store} does not support deleting or configuring keyspaces: upgrade all stores first (its response: \
+             {reason})"
+        ))),
+        _ if was_confirmed => Ok(()),
+        Some(Ok(_)) => match core.update(Update::PutSetting(key, Bytes::new()), core.deadline()).await {
+            // The change that the caller asked for has certainly not been made.
+            Err(Error::Unknown(reason)) => Err(Error::Unavailable(reason)),
+            recorded => recorded.map(drop),
+        },
+        Some(Err(_)) | None => Err(Error::Unavailable(format!(
+            "cannot confirm that store {store} supports deleting or configuring keyspaces, because it is not \
+             responding: bring it back, or remove it from the cluster"
+        ))),
+    }
+}
+
+/// Called after [`refusal`] has found something. The keyspace may just have been recovered through another store.
+pub(super) async fn confirm_refusal(core: &Core, operation: &Operation) -> Result<(), Error> {
+    // Without placement, the last known state applies.
+    drop(core.refresh_table(core.now() + core.settings.election_timeout()).await);
+    refusal(core, operation).map_or(Ok(()), Err)
+}
+
+/// The error for an operation that uses a deleted keyspace. Transactions that have written their locks can still end.
+pub(super) fn refusal(core: &Core, operation: &Operation) -> Option<Error> {
+    let policy = core.known_policy().filter(|policy| !policy.deletions.is_empty())?;
+    let of_key = |letter, key: &Bytes| Scope::keyspace_of(letter, key).filter(|id| policy.deletions.contains_key(id));
+    let of_span = |letter, span: &Span| of_key(letter, &span.start).filter(|id| Scope::span(letter, *id).covers(span));
+    let id = match operation {
+        Operation::Raw(Space::Encoded, request) => match request {
+            Raw::Get(keys) | Raw::Delete(keys) => keys.iter().find_map(|key| of_key(Scope::RAW, key)),
+            Raw::Ttl(key) => of_key(Scope::RAW, key),
+            Raw::Put(puts) => puts.iter().find_map(|put| of_key(Scope::RAW, &put.key)),
+            Raw::Swap { put, .. } => of_key(Scope::RAW, &put.key),
+            Raw::Scan { spans, .. } | Raw::Checksum(spans) => spans.iter().find_map(|span| of_span(Scope::RAW, span)),
+            Raw::DeleteSpan(span) => of_span(Scope::RAW, span),
+        },
+        Operation::Read(Read::Get { keys, .. }) => keys.iter().find_map(|key| of_key(Scope::TRANSACTIONAL, key)),
+        Operation::Read(Read::History(key)) => of_key(Scope::TRANSACTIONAL, key),
+        Operation::Read(Read::Scan { start, end, .. }) => {
+            let span = Span::new(start.clone(), end.clone());
+            // Some clients divide a scan of the whole cluster at the bounds of ranges. The empty range that remains of a
+            // keyspace must not stop them forever.
+            let passes_through =
+                |id| span == Scope::span(Scope::TRANSACTIONAL, id) && policy.may_remove_data(id, core.safe_point());
+            of_span(Scope::TRANSACTIONAL, &span).filter(|id| !passes_through(*id))
+        }
+        Operation::Write(write) | Operation::WriteWhenFree(write, _) => {
+            let takes_locks = matches!(write, Write::Prewrite(_) | Write::Acquire(_));
+            write.keys().into_iter().filter(|_| takes_locks).find_map(|key| of_key(Scope::TRANSACTIONAL, key))
+        }
+        Operation::Destroy(span) => of_span(Scope::TRANSACTIONAL, span),
+        // These belong to no keyspace, or are needed by garbage collection, balancing and restores.
+        Operation::Raw(Space::Plain, _)
+        | Operation::Read(Read::Locks { .. })
+        | Operation::ResolveAll(_)
+        | Operation::ReleaseAll { .. }
+        | Operation::Split(_)
+        | Operation::Merge
+        | Operation::Ingest(_) => None,
+    }?;
+    Some(Error::Invalid(policy.deletions[&id].explain(id)))
+}
