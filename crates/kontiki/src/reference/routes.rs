@@ -93,6 +93,11 @@ fn sharded_paths() -> Vec<String> {
     for arm in console.split("Some(\"").skip(1) {
         paths.push(format!("/ui/{}", arm.split('"').next().unwrap_or_default()));
     }
+    // The keyspace API has arms such as `["", name, "config"] =>`.
+    let keyspaces = source::function("crates/tikv/src/web/keyspaces.rs", "answer");
+    for arm in keyspaces.lines().map(str::trim).filter(|line| line.starts_with("[\"")) {
+        paths.push(format!("/pd/api/v2/keyspaces{}", source::strings(arm).join("/")));
+    }
     // PD's API has arms such as `("version" | "status", "") =>` and `("store", id) =>`.
     let pd = source::function("crates/tikv/src/web/pd.rs", "answer");
     for line in pd.lines().map(str::trim).filter(|line| line.starts_with("(\"")) {

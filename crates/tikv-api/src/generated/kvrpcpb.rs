@@ -889,6 +889,12 @@ pub struct SplitRegionResponse {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StoreSafeTsRequest {}
+/// Further fields of `StoreSafeTSRequest`, decoded from the same bytes.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StoreSafeTsExtension {
+    #[prost(message, optional, tag = "1")]
+    pub key_range: ::core::option::Option<KeyRange>,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StoreSafeTsResponse {
     /// Every replica of the store can read at this timestamp.

@@ -491,6 +491,21 @@ pub struct DescribedStores {
     #[prost(bytes = "bytes", repeated, tag = "2")]
     pub stores: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
+/// Further fields of `GCState`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GcStateExtension {
+    #[prost(bool, tag = "2")]
+    pub is_keyspace_level_gc: bool,
+}
+/// Has the same bytes as `GetGCStateResponse`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribedGcState {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// A `GCState` followed by a `GCStateExtension`.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub gc_state: ::prost::bytes::Bytes,
+}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum ErrorType {

@@ -112,7 +112,7 @@ async fn dispatch_rare(server: &Session<'_>, method: Method, bytes: Bytes) -> Re
     Ok(match method {
         Method::KvGC => run!(whole::collect_garbage),
         Method::UnsafeDestroyRange => run!(whole::destroy),
-        Method::GetStoreSafeTS => run!(whole::safe_timestamp),
+        Method::GetStoreSafeTS => Frame::of(&whole::safe_timestamp(server, decode(bytes)?)),
         Method::GetLockWaitInfo => run!(whole::lock_waits),
         Method::GetHealthFeedback => {
             let health_feedback = Some(keys::health_feedback(server));

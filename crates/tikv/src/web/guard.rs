@@ -14,8 +14,28 @@ use serde::de::DeserializeOwned;
 use crate::web::responses::{Refusal, expect};
 
 /// The body of a request that changes something, if the request may do that.
+#[cfg(any(feature = "console", test))]
 pub(super) fn admit<T: DeserializeOwned>(request: &Request<Bytes>, stores: &[StoreInfo]) -> Result<T, Refusal> {
     expect(request, Method::POST)?;
+    check_site(request, stores)?;
+    parse(request)
+}
+
+/// The same for a route that programs call, under any name that leads to a store, such as that of a Kubernetes Service. A browser
+/// adds `Origin` to every request with such a method, and a page cannot remove that header.
+pub(super) fn admit_program<T: DeserializeOwned>(
+    request: &Request<Bytes>,
+    method: Method,
+    stores: &[StoreInfo],
+) -> Result<T, Refusal> {
+    expect(request, method)?;
+    if ["origin", "referer", "sec-fetch-site"].into_iter().any(|name| request.headers().contains_key(name)) {
+        check_site(request, stores)?;
+    }
+    parse(request)
+}
+
+fn check_site(request: &Request<Bytes>, stores: &[StoreInfo]) -> Result<(), Refusal> {
     // A value that is not text becomes empty, which no rule accepts.
     let value = |name: &str| request.headers().get(name).map(|value| value.to_str().unwrap_or_default());
     let host = value(header::HOST.as_str()).unwrap_or_default();
@@ -28,6 +48,11 @@ pub(super) fn admit<T: DeserializeOwned>(request: &Request<Bytes>, stores: &[Sto
     if !value("origin").is_none_or(is_same) || value("sec-fetch-site").is_some_and(|site| site != "same-origin") {
         return Err(Refusal::new(StatusCode::FORBIDDEN, "cross-origin requests cannot change the cluster"));
     }
+    Ok(())
+}
+
+fn parse<T: DeserializeOwned>(request: &Request<Bytes>) -> Result<T, Refusal> {
+    let value = |name: &str| request.headers().get(name).and_then(|value| value.to_str().ok());
     let kind = value(header::CONTENT_TYPE.as_str()).and_then(|kind| kind.split(';').next()).unwrap_or_default();
     if !kind.trim().eq_ignore_ascii_case("application/json") {
         return Err(Refusal::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, "the content type must be application/json"));

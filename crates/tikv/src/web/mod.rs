@@ -1,7 +1,7 @@
 //! Plain HTTP on the port of the clients.
 //!
 //! - `/health` and `/livez` are for probes, and [`metrics`] is for Prometheus;
-//! - [`pd`] has what TiKV's clients and their tests fetch from PD and from a store;
+//! - [`pd`] and [`keyspaces`] have what TiKV's clients and their tests fetch from PD and from a store;
 //! - `console` serves the page under `/ui/`, its data and its buttons;
 //! - [`guard`] keeps pages of other sites from changing anything.
 
@@ -10,6 +10,7 @@ mod buttons;
 #[cfg(feature = "console")]
 pub(crate) mod console;
 mod guard;
+mod keyspaces;
 mod metrics;
 #[cfg(feature = "console")]
 mod page;
@@ -60,8 +61,8 @@ async fn route(server: &Server, request: &Request<Bytes>) -> Result<Response<Byt
             if server.console { "this binary was built without the console" } else { "it is disabled by --no-console" };
         return Err(Refusal::new(StatusCode::NOT_FOUND, format!("this store has no console: {reason}")));
     }
-    if path == "/pd/api/v2/keyspaces" {
-        return pd::create_keyspace(server, request).await;
+    if let Some(rest) = path.strip_prefix("/pd/api/v2/keyspaces") {
+        return keyspaces::answer(server, request, rest).await;
     }
     let get = || expect(request, Method::GET);
     match path {

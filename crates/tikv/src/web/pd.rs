@@ -1,18 +1,16 @@
 //! The parts of PD's and TiKV's HTTP interfaces that clients, their tests and the scripts of operators use.
 
 use bytes::Bytes;
-use http::{Request, Response, StatusCode};
+use http::{Response, StatusCode};
 use kontiki_shards::{
     ClusterStatus, Level, Placement, RangeId, RangeInfo, Request as StoreRequest, Response as StoreResponse, StoreInfo,
 };
-use kontiki_shards::{Span, Steer, StoreId, StoreState, StoreStatus};
-use serde::Deserialize;
+use kontiki_shards::{Span, StoreId, StoreState, StoreStatus};
 use serde_json::{Value, json};
 
 use crate::operator::keys;
 use crate::services::placement::members::TIKV_VERSION;
 use crate::shared::Server;
-use crate::web::guard;
 use crate::web::responses::{self, Refusal};
 
 /// Clients choose their API version by this. A store serves both versions, and names the newer one.
@@ -174,20 +172,4 @@ fn size(bytes: u64) -> String {
     const UNITS: [&str; 7] = ["B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
     let power = bytes.max(1).ilog(1024);
     format!("{}{}", (bytes as f64 / 1024_u64.pow(power) as f64 * 100.0).round() / 100.0, UNITS[power as usize])
-}
-
-/// Keyspaces have no settings here, so PD's `config` is ignored.
-#[derive(Deserialize)]
-struct NewKeyspace {
-    name: String,
-}
-
-pub(super) async fn create_keyspace(server: &Server, request: &Request<Bytes>) -> Result<Response<Bytes>, Refusal> {
-    let NewKeyspace { name } = guard::admit(request, &server.store.stores().borrow())?;
-    match server.client.call(StoreRequest::Steer(Steer::CreateKeyspace(name.clone()))).await? {
-        StoreResponse::Number(id) => {
-            Ok(responses::json(StatusCode::OK, &json!({ "id": id, "name": name, "state": "ENABLED" })))
-        }
-        _ => Err(Refusal::unexpected()),
-    }
 }

@@ -8,6 +8,8 @@ mod feed;
 mod garbage;
 mod grpc;
 mod inspect;
+mod keyspaces;
+mod pd;
 mod recovery;
 mod timelines;
 mod web;

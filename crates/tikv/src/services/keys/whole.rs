@@ -6,7 +6,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use kontiki_shards::{Error, Operation, Placement, Request, Response, Span};
+use kontiki_shards::{Error, Operation, Request, Response, Span};
 use kontiki_tikv_api::kvrpcpb::{self as pb, ApiVersion, Context};
 use kontiki_txn::{Timestamp, key};
 use tonic::Status;
@@ -15,7 +15,7 @@ use crate::access::Session;
 use crate::convert;
 use crate::services::keys::keyspace::confine;
 use crate::services::keys::range_call::{RangeCall, check_cluster, span};
-use crate::services::outcome::{mismatch, status, timestamp};
+use crate::services::outcome::{mismatch, status};
 use crate::services::placement::safe_points;
 use crate::shared::Server;
 
@@ -117,12 +117,11 @@ async fn destroy_in(server: &Session<'_>, span: &Span, mut rest: Span) -> Result
     Ok(())
 }
 
-/// Every replica can read at every timestamp, because it asks its leader first.
-pub(crate) async fn safe_timestamp(
-    server: &Session<'_>,
-    _: pb::StoreSafeTsRequest,
-) -> Result<pb::StoreSafeTsResponse, Status> {
-    Ok(pb::StoreSafeTsResponse { safe_ts: timestamp(server, Placement::Timestamps(1)).await?.0 })
+/// This needs no other store, because clients rely on it during a network partition. As in TiKV, zero means that there is no safe
+/// timestamp yet.
+pub(crate) fn safe_timestamp(server: &Session<'_>, request: pb::StoreSafeTsExtension) -> pb::StoreSafeTsResponse {
+    let bounds = request.key_range.map(|range| Span::new(range.start_key, range.end_key)).unwrap_or_default();
+    pb::StoreSafeTsResponse { safe_ts: server.store.safe_timestamp(&bounds).unwrap_or_default().0 }
 }
 
 pub(crate) async fn lock_waits(

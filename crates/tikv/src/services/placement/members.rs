@@ -1,7 +1,8 @@
 //! The stores, which are also the members of placement, and the keyspaces.
 
-use kontiki_shards::{ClusterStatus, Keyspace, Placement, Right, Scope, StoreState, StoreStatus};
-use kontiki_tikv_api::keyspacepb::{self, KeyspaceMeta};
+use bytes::Bytes;
+use kontiki_shards::{ClusterStatus, GcManagement, Keyspace, Placement, Policy, Right, Scope, StoreState, StoreStatus};
+use kontiki_tikv_api::keyspacepb::{self, KeyspaceMeta, KeyspaceMetaExtension, KeyspaceState};
 use kontiki_tikv_api::metapb::{self, NodeState};
 use kontiki_tikv_api::pdpb::{self, ErrorType, Member, ServiceMode};
 use prost::Message as _;
@@ -131,14 +132,14 @@ fn describe(store: &StoreStatus) -> metapb::Store {
 pub(crate) async fn keyspace(
     server: &Session<'_>,
     request: keyspacepb::LoadKeyspaceRequest,
-) -> Result<keyspacepb::LoadKeyspaceResponse, Status> {
+) -> Result<keyspacepb::DescribedKeyspaces, Status> {
     let (header, name) = (checked(server, request.header)?, &request.name);
     let keyspace = find(server, |cluster| cluster.keyspaces.iter().find(|it| it.name == *name).cloned()).await?;
     if let Some(keyspace) = &keyspace {
         // PD splits when a keyspace is created. Here it waits for a client, because DEFAULT exists even if nobody uses it.
         reshape::split(&server.client, &[keyspace.raw_end()].into(), |_| ()).await.map_err(status)?;
     }
-    let keyspace = keyspace.as_ref().map(meta);
+    let keyspaces = keyspace.iter().map(|keyspace| meta(server, keyspace)).collect();
     let missing = || {
         let name: String = name.chars().take(64).collect();
         let text = match server.may(Right::Read(Scope::All)) {
@@ -149,22 +150,31 @@ pub(crate) async fn keyspace(
         };
         failed(server, ErrorType::EntryNotFound, text)
     };
-    Ok(keyspacepb::LoadKeyspaceResponse { header: if keyspace.is_some() { header } else { missing() }, keyspace })
+    Ok(keyspacepb::DescribedKeyspaces { header: if keyspace.is_some() { header } else { missing() }, keyspaces })
 }
 
 pub(crate) async fn keyspaces(
     server: &Session<'_>,
     request: keyspacepb::GetAllKeyspacesRequest,
-) -> Result<keyspacepb::GetAllKeyspacesResponse, Status> {
+) -> Result<keyspacepb::DescribedKeyspaces, Status> {
     let header = checked(server, request.header)?;
     let limit = if request.limit == 0 { usize::MAX } else { request.limit as usize };
     let all = fresh_cluster(server).await?.keyspaces;
-    let keyspaces = all.iter().filter(|keyspace| keyspace.id >= request.start_id).take(limit).map(meta).collect();
-    Ok(keyspacepb::GetAllKeyspacesResponse { header, keyspaces })
+    let page = all.iter().filter(|keyspace| keyspace.id >= request.start_id).take(limit);
+    let keyspaces = page.map(|keyspace| meta(server, keyspace)).collect();
+    Ok(keyspacepb::DescribedKeyspaces { header, keyspaces })
 }
 
-fn meta(keyspace: &Keyspace) -> KeyspaceMeta {
-    KeyspaceMeta { id: keyspace.id, name: keyspace.name.clone() }
+fn meta(server: &Session<'_>, keyspace: &Keyspace) -> Bytes {
+    let named = KeyspaceMeta { id: keyspace.id, name: keyspace.name.clone() };
+    [named.encode_to_vec(), keyspace_details(keyspace.id, &server.store.policy()).encode_to_vec()].concat().into()
+}
+
+/// During its grace period, a deleted keyspace is disabled, which is the only state from which PD enables a keyspace again.
+pub(crate) fn keyspace_details(id: u32, policy: &Policy) -> KeyspaceMetaExtension {
+    let state = if policy.deletions.contains_key(&id) { KeyspaceState::Disabled } else { KeyspaceState::Enabled };
+    let entry = |management: GcManagement| (GcManagement::CONFIG_KEY.to_owned(), management.name().to_owned());
+    KeyspaceMetaExtension { state: state.into(), config: policy.gc_management(id).map(entry).into_iter().collect() }
 }
 
 /// Looks for something in the cluster. What this store knows may be old, so it catches up before it reports none.

@@ -7,9 +7,10 @@
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
-use kontiki_shards::{Hold, Right, SafePoints, Scope};
+use kontiki_shards::{GcManagement, Hold, Right, SafePoints, Scope};
 use kontiki_tikv_api::pdpb::{self, GcBarrierInfo, KeyspaceScope};
 use kontiki_txn::Timestamp;
+use prost::Message as _;
 use tonic::Status;
 
 use crate::access::Session;
@@ -19,9 +20,33 @@ use crate::services::placement::header::checked;
 /// The number that stands for all keyspaces.
 const ALL_KEYSPACES: u32 = u32::MAX;
 
+/// The scopes whose safe points a call is about. A call for the whole cluster leaves out the keyspaces that manage their own.
+fn collected_scopes(
+    server: &Session<'_>,
+    keyspace: Option<u32>,
+    right: fn(Scope) -> Right,
+) -> Result<Vec<Scope>, Status> {
+    let scopes = server.scopes(keyspace, right)?;
+    let has_exceptions = scopes == [Scope::All] && server.store.policy().has_keyspace_level_gc(Scope::All);
+    Ok(if has_exceptions { server.store.unified_scopes() } else { scopes })
+}
+
+/// The same for a call that advances safe points.
+fn advanced_scopes(server: &Session<'_>, keyspace: Option<u32>) -> Result<Vec<Scope>, Status> {
+    let scopes = collected_scopes(server, keyspace, Right::Write)?;
+    if let Some(id) = keyspace.filter(|id| server.store.policy().gc_management(*id) == Some(GcManagement::Unified)) {
+        return Err(Status::failed_precondition(format!(
+            "cannot advance the safe point of keyspace {id}, because its gc_management_type is unified: advance the \
+             safe point of the cluster instead"
+        )));
+    }
+    Ok(scopes)
+}
+
 /// The state of one scope, or of the one among several that has come least far.
 async fn state(server: &Session<'_>, keyspace: Option<u32>) -> Result<SafePoints, Status> {
-    let states = server.scopes(keyspace, Right::Read)?.into_iter().map(|scope| server.store.safe_points_in(scope));
+    let states =
+        collected_scopes(server, keyspace, Right::Read)?.into_iter().map(|scope| server.store.safe_points_in(scope));
     let states = try_join_all(states).await.map_err(status)?;
     Ok(states.into_iter().min_by_key(|state| state.collected).expect("there is a scope"))
 }
@@ -33,7 +58,7 @@ pub(crate) async fn advance(
     wanted: Timestamp,
 ) -> Result<Timestamp, Status> {
     let mut lowest = Timestamp::MAX;
-    for scope in server.scopes(keyspace, Right::Write)? {
+    for scope in advanced_scopes(server, keyspace)? {
         lowest = lowest.min(advance_in(server, scope, wanted).await?);
     }
     Ok(lowest)
@@ -118,7 +143,7 @@ pub(crate) async fn announce(
 ) -> Result<pdpb::AdvanceTxnSafePointResponse, Status> {
     let (header, target) = (checked(server, request.header)?, Timestamp(request.target));
     let keyspace = keyspace(request.keyspace_scope)?;
-    let (scopes, old) = (server.scopes(keyspace, Right::Write)?, state(server, keyspace).await?.announced_for_all);
+    let (scopes, old) = (advanced_scopes(server, keyspace)?, state(server, keyspace).await?.announced_for_all);
     let announced = try_join_all(scopes.into_iter().map(|scope| server.store.announce_safe_point_in(scope, target)));
     let new = announced.await.map_err(status)?.into_iter().min().unwrap_or_default().max(old);
     let describe =
@@ -144,7 +169,7 @@ pub(crate) async fn raise_announced(
 ) -> Result<pdpb::AdvanceGcSafePointResponse, Status> {
     let (header, target) = (checked(server, request.header)?, Timestamp(request.target));
     let keyspace = keyspace(request.keyspace_scope)?;
-    server.scopes(keyspace, Right::Write)?;
+    advanced_scopes(server, keyspace)?;
     let SafePoints { collected, announced_for_all: announced, .. } = state(server, keyspace).await?;
     if target > announced {
         return Err(Status::failed_precondition(format!(
@@ -217,7 +242,7 @@ pub(crate) async fn delete_barrier(
 pub(crate) async fn describe(
     server: &Session<'_>,
     request: pdpb::GetGcStateRequest,
-) -> Result<pdpb::GetGcStateResponse, Status> {
+) -> Result<pdpb::DescribedGcState, Status> {
     let header = checked(server, request.header)?;
     let keyspace = keyspace(request.keyspace_scope)?;
     let state = state(server, keyspace).await?;
@@ -227,5 +252,8 @@ pub(crate) async fn describe(
         gc_safe_point: state.collected.0,
         gc_barriers: barriers(&state).filter(|_| !request.exclude_gc_barriers).collect(),
     };
-    Ok(pdpb::GetGcStateResponse { header, gc_state: Some(gc_state) })
+    let is_keyspace_level_gc =
+        keyspace.is_some_and(|id| server.store.policy().has_keyspace_level_gc(Scope::Keyspace(id)));
+    let more = pdpb::GcStateExtension { is_keyspace_level_gc };
+    Ok(pdpb::DescribedGcState { header, gc_state: [gc_state.encode_to_vec(), more.encode_to_vec()].concat().into() })
 }
