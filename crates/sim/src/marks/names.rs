@@ -209,6 +209,8 @@ pub const ALL: &[(&str, &str)] = &[
     ("recovery: locks abandoned", "a client died with locks that a feed cannot simply wait for"),
     ("recovery: backup by a command", "a backup was made outside the schedule"),
     ("recovery: earlier timeline restored", "a moment before a discontinuity was restored after it"),
+    ("recovery: keyspace undeleted", "a deleted keyspace was recovered during its grace period"),
+    ("recovery: keyspace removed", "the data of a deleted keyspace was removed"),
     ("recovery: keyspace restored", "a keyspace was restored into the cluster in use"),
     ("recovery: cluster restored to a moment", "a new cluster was filled from a backup and the change log"),
     ("recovery: cluster restored", "a new cluster was filled from the backups"),

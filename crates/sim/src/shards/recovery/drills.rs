@@ -79,7 +79,10 @@ fn drill(repository: &Repository, worker: &mut Worker, truth: &SharedTruth) -> R
     let backup = worker.pick(&earlier).copied().filter(|_| worker.random.one_in(2));
     let chosen = catalog.choose(Moment { backup, time: Some(time) })?;
     let Some(expected) = truth.lock().snapshots.get(&chosen.at).cloned() else { return Ok(()) };
-    if let Some(difference) = difference(&read_files(&chosen)?, &expected) {
+    let found = read_files(&chosen)?;
+    // The keys of a deleted keyspace are expected until its grace period expires.
+    let missing = || expected.keys().find(|key| !found.contains_key(*key)).map(|key| format!("{key:?} is missing"));
+    if let Some(difference) = difference(&found, &expected).or_else(missing) {
         worker.site.fail(RESTORE, format!("in backup {} at {}, {difference}", chosen.backup.at, chosen.at));
     }
     worker.site.reach("recovery: restore to a moment");

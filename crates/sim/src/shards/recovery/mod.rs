@@ -8,9 +8,11 @@
 //! - A restore yields a state that the cluster had at the reported time, or it fails.
 //! - A forced recovery loses only what it announces and what no survivor has applied. It leaves alone the ranges that have kept their quorum.
 //! - What is acknowledged after a recovery is lost neither by a later recovery nor by a restore.
+//! - A deleted keyspace keeps its data, also in backups, until its grace period expires. Then the data is removed ([`deletions`]).
 //! - When the faults have ended, backups and feeds catch up by themselves.
 
 mod clients;
+mod deletions;
 mod disasters;
 mod drills;
 mod half_merge;
@@ -83,6 +85,7 @@ fn play(scene: &mut Scene<'_, '_>, faults_one_in: u64) -> Result<(), Violation> 
         scene.driver.spawn(bank::work(worker())),
     ];
     running.extend(clients::all(&scene.truth, &mut worker).into_iter().map(|client| scene.driver.spawn(client)));
+    running.push(scene.driver.spawn(deletions::work(worker(), scene.truth.clone())));
     running.push(drills::start(scene));
     scene.storage.set_faults(faults_one_in);
 
@@ -105,5 +108,6 @@ fn play(scene: &mut Scene<'_, '_>, faults_one_in: u64) -> Result<(), Violation> 
         }
     }
     clients::check_ledger(scene)?;
-    drills::restore_last_state(scene)
+    drills::restore_last_state(scene)?;
+    deletions::check_removed(scene)
 }

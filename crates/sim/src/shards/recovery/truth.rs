@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
-use kontiki_shards::{Client, Keyspace, Span, TxnError, TxnOptions};
+use kontiki_shards::{Client, Keyspace, Policy, Scope, Span, TxnError, TxnOptions};
 use kontiki_txn::{Timestamp, key};
 
 /// Transactional keys with their values. Those of keyspaces have their prefixes.
@@ -12,6 +12,9 @@ pub type State = BTreeMap<Bytes, Bytes>;
 
 /// Keys from here on are locked by clients that have died, and would keep a reader waiting. They never get a value.
 pub const ABANDONED: &str = "zz-abandoned/";
+
+/// The prefix of the keys in keyspaces that get deleted. These keys vanish without a version, so copies may still have them.
+pub const DISPOSABLE: &str = "disposable/";
 
 #[derive(Default)]
 pub struct Truth {
@@ -52,8 +55,11 @@ impl SharedTruth {
     /// Reads the state at a timestamp, and remembers it. `None` if that state may have been rewritten before it was read.
     pub async fn record(&self, client: &Client, at: Timestamp) -> Result<Option<State>, TxnError> {
         let upheavals = self.lock().upheavals;
-        let state = read(client, at).await?;
-        let is_rewritten = client.policy().await?.discontinuity_after(at, &Span::default()).is_some();
+        let mut state = read(client, at).await?;
+        let policy = client.policy().await?;
+        state
+            .retain(|key, _| !Scope::keyspace_of(Scope::TRANSACTIONAL, key).is_some_and(|id| has_expired(&policy, id)));
+        let is_rewritten = policy.discontinuity_after(at, &Span::default()).is_some();
         let mut truth = self.lock();
         if is_rewritten || upheavals != truth.upheavals || upheavals % 2 == 1 {
             return Ok(None);
@@ -74,9 +80,19 @@ pub fn has_key(bounds: &Span, key: &[u8]) -> bool {
     bounds.contains(&key::encode(key))
 }
 
-/// The first key that has not the same value in both, in words.
+/// True if a keyspace is permanently deleted.
+pub fn has_expired(policy: &Policy, keyspace: u32) -> bool {
+    policy.deletions.get(&keyspace).is_some_and(|deletion| deletion.expired.is_some())
+}
+
+fn is_disposable(key: &[u8]) -> bool {
+    key.get(size_of::<u32>()..).is_some_and(|rest| rest.starts_with(DISPOSABLE.as_bytes()))
+}
+
+/// The first key that has not the same value in both, in words. [`DISPOSABLE`] keys are not compared.
 pub fn difference(found: &State, expected: &State) -> Option<String> {
-    let key = found.keys().chain(expected.keys()).find(|key| found.get(*key) != expected.get(*key))?;
+    let key =
+        found.keys().chain(expected.keys()).find(|key| !is_disposable(key) && found.get(*key) != expected.get(*key))?;
     let show = |state: &State| state.get(key).map(|value| value.trim_ascii().escape_ascii().to_string());
     Some(format!("the key {key:?} is {:?} instead of {:?}", show(found), show(expected)))
 }
