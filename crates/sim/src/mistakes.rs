@@ -6,6 +6,7 @@
 //! - **Data on a disk is never destroyed.** What a member has applied stays on its volume.
 //! - **The cluster works or says why not.** At the end all members take writes and agree, or one gives a reason. Members
 //!   that disagree report that on both sides.
+//! - **Alarms end.** Once empty or foreign volumes are exchanged for the right ones, no member reports a conflict.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::Pin;
@@ -76,6 +77,7 @@ pub fn run<S: Witness>(cluster: &mut Cluster<S>) -> Result<(), Violation> {
         acknowledged: Arc::default(),
         predecessors: BTreeMap::new(),
         applied: BTreeMap::new(),
+        right_volumes: BTreeMap::new(),
     };
     day.work(Duration::from_secs(5))?;
     match day.random.below(8) {
@@ -87,7 +89,8 @@ pub fn run<S: Witness>(cluster: &mut Cluster<S>) -> Result<(), Violation> {
     }?;
     day.cluster.act(&Action::StartAll)?;
     day.work(SETTLES)?;
-    day.check_end()
+    day.check_end()?;
+    day.check_repair()
 }
 
 /// A volume, with everything that was applied on it.
@@ -107,6 +110,8 @@ struct Day<'c, S: Witness> {
     predecessors: BTreeMap<u64, u64>,
     /// The longest list that was seen on the volume of each member.
     applied: BTreeMap<NodeId, Vec<u64>>,
+    /// The volumes with which the operator can undo the mistake.
+    right_volumes: BTreeMap<NodeId, Volume>,
 }
 
 /// The mistakes.
@@ -117,6 +122,7 @@ impl<S: Witness> Day<'_, S> {
         if !self.random.one_in(4) {
             self.stop(&others)?;
         }
+        self.set_aside(&wiped)?;
         wiped.iter().try_for_each(|id| self.mount(*id, None, "wiped-volume"))?;
         self.run_only(&wiped)
     }
@@ -148,6 +154,7 @@ impl<S: Witness> Day<'_, S> {
         let first: Vec<Volume> = returning.iter().map(|id| self.copy(*id)).collect();
         all.iter().try_for_each(|id| self.mount(*id, None, "wiped-volume"))?;
         self.run_only(&all)?;
+        self.set_aside(&returning)?;
         returning.iter().zip(first).try_for_each(|(id, old)| self.mount(*id, Some(old), "volume-of-other-cluster"))
     }
 
@@ -194,6 +201,13 @@ impl<S: Witness> Day<'_, S> {
         members.iter().try_for_each(|id| self.cluster.act(&Action::Start(Target::Member(id.0))))?;
         let time = Duration::from_millis(2_000 + self.random.below(4_000));
         if self.random.one_in(5) { self.rest(time) } else { self.work(time) }
+    }
+
+    /// Stops these members, and keeps their volumes for the repair.
+    fn set_aside(&mut self, members: &[NodeId]) -> Result<(), Violation> {
+        self.stop(members)?;
+        self.right_volumes = members.iter().map(|id| (*id, self.copy(*id))).collect();
+        Ok(())
     }
 
     fn copy(&mut self, id: NodeId) -> Volume {
@@ -260,6 +274,23 @@ impl<S: Witness> Day<'_, S> {
             }
         }
         Ok(())
+    }
+
+    /// Puts the right volumes back. The other members keep running, and must notice that.
+    fn check_repair(&mut self) -> Result<(), Violation> {
+        if self.right_volumes.is_empty() {
+            return Ok(());
+        }
+        for (id, volume) in std::mem::take(&mut self.right_volumes) {
+            self.mount(id, Some(volume), "right-volume")?;
+        }
+        self.cluster.act(&Action::StartAll)?;
+        self.work(SETTLES)?;
+        let Some(id) = self.members.iter().find(|id| self.cluster.subject().reports_conflict(**id)) else {
+            return Ok(());
+        };
+        let what = format!("{id} still reports a conflict:\n    {}", self.cluster.describe().join("\n    "));
+        Err(Violation { property: "Alarms end", at: self.cluster.now(), what })
     }
 
     fn check_end(&mut self) -> Result<(), Violation> {

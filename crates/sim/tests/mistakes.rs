@@ -10,7 +10,9 @@ fn some_seeds_hold_with_mistakes_of_every_kind() {
         summary.add(&run(&order, None).unwrap());
     }
     assert_eq!(summary.failures, []);
-    for kind in ["wiped-volume", "old-volume", "volume-of-other-cluster", "copied-volume", "forgotten-join"] {
+    for kind in
+        ["wiped-volume", "old-volume", "volume-of-other-cluster", "copied-volume", "forgotten-join", "right-volume"]
+    {
         assert!(summary.faults.contains_key(kind), "{kind}: {summary:?}");
     }
 }

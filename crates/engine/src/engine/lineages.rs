@@ -65,6 +65,13 @@ struct Record {
     renewed: Duration,
 }
 
+impl Record {
+    /// True if the other replica descends from another bootstrap or restore.
+    fn is_foreign(&self) -> bool {
+        matches!(self.divergence, Some(Divergence::Founding | Divergence::Restore))
+    }
+}
+
 /// The parts of a replica that determine its lineage.
 struct Own<'a> {
     guard: HistoryGuard,
@@ -303,12 +310,13 @@ impl<S: StateMachine> Engine<S> {
             ControlMessage::Question(theirs) | ControlMessage::Answer(theirs) => {
                 let lineage = own.lineage(id)?;
                 let record = self.lineages.records.entry((group, from)).or_default();
+                // A frame of a foreign replica must not be admitted on the word of the replica that has replaced it.
+                let held = record.held.take().filter(|_| !record.is_foreign());
                 record.divergence = match lineage.relation(&theirs) {
                     Relation::Apart(divergence) => Some(divergence),
                     Relation::Same | Relation::Open => None,
                 };
                 (record.disk, record.lineage, record.renewed) = (theirs.disk, Some(theirs), now);
-                let held = record.held.take();
                 if asks {
                     self.shared.send(from, ControlMessage::Answer(lineage).frame(group));
                 }
@@ -418,7 +426,20 @@ impl<S: StateMachine> Engine<S> {
         if self.lineages.forked.remove(&group).is_some() {
             self.save_forks();
         }
-        self.lineages.reported.remove(&group);
+        if self.lineages.reported.remove(&group).is_some()
+            && let Some(machine) = self.machine_mut(group)
+        {
+            machine.history_conflict(None);
+        }
+    }
+
+    /// Asks a foreign member for its lineage again, because its data may have been replaced. Followers send each other
+    /// nothing, so otherwise only the leader would notice that the split brain has ended.
+    fn ask_again(&mut self, group: GroupId, member: NodeId) {
+        let id = self.shared.id;
+        if let Some(lineage) = own!(self, group).and_then(|own| own.lineage(id)) {
+            self.shared.send(member, ControlMessage::Question(lineage).frame(group));
+        }
     }
 
     /// Once per election timeout, expires old records and repeats what the other members must know.
@@ -429,14 +450,21 @@ impl<S: StateMachine> Engine<S> {
         }
         self.lineages.reviewed = now;
         let mut records = std::mem::take(&mut self.lineages.records);
+        let mut quiet = Vec::new();
         records.retain(|(group, member), record| {
             // A member of another bootstrap remains foreign while it is down. A member that has forked reports the fork
             // again.
-            let lasts = matches!(record.divergence, Some(Divergence::Founding | Divergence::Restore))
-                && self.membership(*group).is_some_and(|members| members.is_member(*member));
+            let lasts =
+                record.is_foreign() && self.membership(*group).is_some_and(|members| members.is_member(*member));
+            if lasts && now >= record.renewed + timeout {
+                quiet.push((*group, *member));
+            }
             lasts || now < record.renewed + timeout * RECORD_TIMEOUTS
         });
         self.lineages.records = records;
+        for (group, member) in quiet {
+            self.ask_again(group, member);
+        }
         let forked: Vec<GroupId> = self.lineages.forked.keys().copied().collect();
         forked.iter().for_each(|group| self.announce_isolation(*group));
         if self.lineages.is_unsaved {
