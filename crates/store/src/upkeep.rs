@@ -53,8 +53,6 @@ fn optional(store: &Store, upkeep: Upkeep) -> Vec<Task> {
     if let Some(auto) = upkeep.auto_compaction {
         tasks.push(Box::pin(compactor::run(store, auto)));
     }
-    if upkeep.clears_no_space {
-        tasks.push(Box::pin(alarms::lower_alarms(store)));
-    }
+    tasks.push(Box::pin(alarms::lower_alarms(store, upkeep.clears_no_space)));
     tasks
 }

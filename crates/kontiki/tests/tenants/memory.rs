@@ -247,10 +247,19 @@ async fn leases_roles_and_alarms_have_limits() {
     let mut maintenance = MaintenanceClient::new(host.greedy.clone());
     let action = rpc::alarm_request::AlarmAction::Activate.into();
     let alarm = |member_id| rpc::AlarmRequest { action, member_id, alarm: rpc::AlarmType::Corrupt.into() };
-    for member_id in 1..=64 {
-        maintenance.alarm(alarm(member_id)).await.unwrap();
-    }
-    assert_exhausted(&maintenance.alarm(alarm(65)).await.unwrap_err(), "limit of 64 alarms");
+    // These alarms name no current member, so they are cleared every few seconds, and more than 64 may be needed.
+    let mut member_id = 1;
+    let refusal = loop {
+        match maintenance.alarm(alarm(member_id)).await {
+            Ok(_) => member_id += 1,
+            Err(refusal) => break refusal,
+        }
+        assert!(member_id < 1_000, "there is no limit");
+    };
+    assert!(member_id > 64);
+    assert_exhausted(&refusal, "limit of 64 alarms");
+    crate::support::wait_for(async || maintenance.alarm(alarm(member_id)).await.map_err(|error| error.to_string()))
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

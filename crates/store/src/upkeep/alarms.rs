@@ -1,4 +1,5 @@
-//! Lowers the alarm NOSPACE when there is space again.
+//! Lowers the alarms whose cause is gone: NOSPACE when there is space again, and CORRUPT when the member that it names
+//! has been removed.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -6,43 +7,64 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use kontiki_kv::{Alarm, Command};
+use kontiki_raft::NodeId;
 
+use crate::digests::NOBODY;
 use crate::store::Store;
 
 /// How often to check if the alarm can be lowered.
 const LOOKS_EVERY: Duration = Duration::from_secs(5);
 
-/// Lowers this member's alarm NOSPACE once a tenth of the quota is free again, so that the next write does not raise it
-/// again.
-pub(super) fn lower_alarms(store: &Store) -> impl Future<Output = ()> + Send + 'static {
+/// Runs for as long as the store does. Without `clears_no_space`, NOSPACE is left to the operator, as in etcd.
+pub(super) fn lower_alarms(store: &Store, clears_no_space: bool) -> impl Future<Output = ()> + Send + 'static {
     let (clock, parts) = (store.0.environment.clock.clone(), Arc::downgrade(&store.0));
     async move {
         loop {
             clock.sleep_until(clock.now() + LOOKS_EVERY).await;
             let Some(parts) = parts.upgrade() else { return };
             let store = Store::of(parts);
-            let member = store.0.identity.member_id;
-            if !can_lower_alarm(&store) {
-                continue;
-            }
-            match store.propose(Command::Alarm { raise: false, member, alarm: Alarm::NoSpace }).await {
-                Ok(_) => tracing::info!(
-                    tenant_id = store.0.tenant_id(),
-                    "cleared the NOSPACE alarm, because at least 10% of the quota is free again"
-                ),
-                Err(error) => tracing::debug!(%error, "could not clear the NOSPACE alarm; will retry"),
+            for (member, alarm) in obsolete_alarms(&store, clears_no_space) {
+                let what = match alarm {
+                    Alarm::NoSpace => "NOSPACE alarm, because at least 10% of the quota is free again",
+                    Alarm::Corrupt => "CORRUPT alarm, because the member whose data differed has been removed",
+                };
+                match store.propose(Command::Alarm { raise: false, member, alarm }).await {
+                    Ok(_) => tracing::info!(tenant_id = store.0.tenant_id(), "cleared the {what}"),
+                    Err(error) => tracing::debug!(%error, ?alarm, "could not clear an alarm; will retry"),
+                }
             }
         }
     }
 }
 
-/// True if this member has raised the NOSPACE alarm, and a tenth of the quota is free again.
+/// True if this member's replica of a tenant has an alarm to lower.
 pub(crate) fn can_lower_alarm(store: &Store) -> bool {
-    let member = store.0.identity.member_id;
-    let reader = store.reader();
-    let raised = reader.alarms().is_ok_and(|alarms| alarms.contains(&(member, Alarm::NoSpace)));
+    !obsolete_alarms(store, true).is_empty()
+}
+
+fn obsolete_alarms(store: &Store, clears_no_space: bool) -> Vec<(u64, Alarm)> {
+    let own = store.0.identity.member_id;
+    let mut alarms = store.reader().alarms().unwrap_or_default();
+    alarms.retain(|(member, alarm)| match alarm {
+        // Sizes and quotas differ, so each member decides on its own alarm. A member that has left cannot.
+        Alarm::NoSpace => clears_no_space && (*member == own || has_left(store, *member)) && has_room(store),
+        Alarm::Corrupt => has_left(store, *member),
+    });
+    alarms
+}
+
+/// True if a tenth of the quota is free, so that the next write does not raise the alarm again.
+fn has_room(store: &Store) -> bool {
     let quota = store.0.quota.load(Relaxed);
     // The size by which the alarm is raised. The bytes in use are up to a third fewer.
-    let has_room = quota <= 0 || i64::try_from(reader.size().0).unwrap_or(i64::MAX) < quota - quota / 10;
-    raised && has_room
+    quota <= 0 || i64::try_from(store.reader().size().0).unwrap_or(i64::MAX) < quota - quota / 10
+}
+
+fn has_left(store: &Store, member: u64) -> bool {
+    if store.0.tenant_id().is_none() {
+        return store.member_list().is_ok_and(|list| list.removed.contains(&member));
+    }
+    // A tenant keeps no list of former members.
+    let members = store.0.link.configuration.borrow();
+    member != NOBODY && members.is_member(NodeId(store.0.identity.member_id)) && !members.is_member(NodeId(member))
 }
