@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use kontiki_api::election::election_client::ElectionClient;
 use kontiki_api::health::HealthCheckRequest;
+use kontiki_api::health::health_check_response::ServingStatus;
 use kontiki_api::health::health_client::HealthClient;
 use kontiki_api::lock::lock_client::LockClient;
 use kontiki_api::rpc::{
@@ -153,6 +154,13 @@ impl Connection {
         };
         // A proxy may call every service healthy.
         check(kontiki_etcd_health::tenants::TENANTS_SERVICE).await && !check("no.Service").await
+    }
+
+    /// Whether this member has a peer connection with another member. `None` if it does not tell, like etcd.
+    pub async fn is_connected_to(&self, member: u64) -> Option<bool> {
+        let service = format!("{}{member:x}", kontiki_etcd_health::peers::PEER_SERVICE);
+        let response = HealthClient::new(self.channel.clone()).check(HealthCheckRequest { service }).await.ok()?;
+        Some(response.into_inner().status == ServingStatus::Serving as i32)
     }
 
     /// Sends this token with each call.

@@ -5,11 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use kontiki_api::rpc::{AlarmMember, AlarmType, Member, StatusResponse};
 use kontiki_health::{Remedy, State};
 
+use super::alarms::{self, FREE_SPACE};
 use super::facts::{Answer, Facts};
 use super::messages::{HISTORY_CONFLICT, MemberError};
 use super::names::Names;
 use super::observation::{alone, observation, sentence};
-use super::report::{Finding, Report, Role, Row, Subject};
+use super::report::{Finding, Report, Role, Row, Subject, Weight};
 use super::tenants::{self, Moving};
 use super::trouble::{Cause, Trouble, advice};
 
@@ -24,11 +25,12 @@ const OTHERS_MISSING: &str = "start the other members with their existing data d
                               members can reach each other's peer URLs. This member's log lists the peers that it \
                               cannot reach";
 
-const FREE_SPACE: &str = "free up space (`kontiki ctl del`, `compaction` and `defrag`) or raise \
-                          --quota-backend-bytes, then run `kontiki ctl alarm disarm`";
-
 const PEER_CERTIFICATES: &str = "fix the peer certificates (--peer-cert-file, --peer-trusted-ca-file), and do not \
                                  restart any member until they are fixed";
+
+/// What to do about a process that exists but does not respond.
+const RESUME: &str = "check whether the member's process is suspended, swapping or blocked on its disk, and resume or \
+                      restart it. Keep its data directory";
 
 /// What to do first if members have different histories.
 const KEEP_BOTH: &str = "do not delete any data, and decide which of the diverged clusters to keep. `kontiki dump` \
@@ -43,6 +45,7 @@ pub fn judge(facts: &Facts) -> Report {
     }
     let (members, is_listed) = known_members(facts, &answered, &mut findings);
     let leader = agreed_leader(&members, &answered, &mut findings);
+    let leader = if is_deposed(leader, &members, &answered, facts) { 0 } else { leader };
     let rows: Vec<Row> = members.iter().map(|member| row(member, answered.get(&member.id).copied(), leader)).collect();
     if !answered.is_empty() {
         unreachable(&members, &answered, facts, &mut findings);
@@ -64,7 +67,7 @@ pub fn judge(facts: &Facts) -> Report {
     fold(&mut findings);
     let header = answered.values().filter_map(|status| status.header).next().unwrap_or_default();
     let term = answered.values().map(|status| status.raft_term).max().unwrap_or_default();
-    let sight = |member: &Member| answered.get(&member.id).copied().ok_or_else(|| trouble_with(member, facts));
+    let sight = |member: &Member| answered.get(&member.id).copied().ok_or_else(|| facts.trouble_with(member));
     let sightings: Vec<_> = members.iter().map(|member| (member, sight(member))).collect();
     let is_alone = |answer: &&Answer| answer.status.as_ref().is_err_and(|trouble| trouble.cause == Cause::Alone);
     let mut verdict =
@@ -86,6 +89,11 @@ pub fn judge(facts: &Facts) -> Report {
     let spare = votes.spare().filter(|_| leader != 0 && !answered.values().any(is_in_conflict));
     // A confirmed read does not show that disks take writes.
     let is_down = verdict.state == State::Down;
+    if is_down && !findings.iter().any(|finding| finding.weight == Weight::Problem) {
+        let what = "no member reports a problem, but a quorum has not confirmed a linearizable read".to_owned();
+        let advice = "check the network between the peer URLs, and the members' disk latency";
+        findings.insert(0, Finding::problem("no-leader", what, advice));
+    }
     let writable = if is_down && writable == Some(true) { Some(false) } else { writable };
     let spare = spare.map(|spare| verdict.spare.unwrap_or(spare)).filter(|_| !is_down);
     let Votes { voters, reachable, quorum, .. } = votes;
@@ -120,7 +128,7 @@ impl Votes {
         let voters = || members.iter().filter(|member| !member.is_learner);
         let (there, silent): (Vec<&Member>, Vec<&Member>) =
             voters().partition(|member| answered.contains_key(&member.id));
-        let mut troubles = silent.iter().filter_map(|member| trouble_with(member, facts));
+        let mut troubles = silent.iter().filter_map(|member| facts.trouble_with(member));
         Votes {
             voters: if is_listed { voters().count() } else { 0 },
             reachable: there.len(),
@@ -143,7 +151,7 @@ impl Votes {
                     "quorum is lost: {reachable} of {voters} voting members are responding and {quorum} are \
                      required, so all writes fail"
                 ),
-                "first try to start the missing members with their existing data directories. Only if half or more \
+                "first bring the missing members back with their existing data directories. Only if half or more \
                  of the members are permanently lost, create a new cluster from the survivors' data with `kontiki \
                  recover`, or start one survivor with --force-new-cluster. If no member has survived, use `kontiki \
                  backup restore` or `kontiki snapshot restore`, and then `kontiki tenant restore --all` for any tenants",
@@ -153,7 +161,7 @@ impl Votes {
             Finding::note(
                 "quorum-at-risk",
                 "if one more voting member fails, the cluster loses quorum and stops accepting writes".to_string(),
-                "start or replace the missing member before you change anything else",
+                "bring the missing member back before you change anything else",
             )
         })
     }
@@ -185,6 +193,7 @@ fn not_asked(answer: &Answer) -> Option<Finding> {
             "start the member at that address, or pass the addresses of running members with --endpoints (or \
              ETCDCTL_ENDPOINTS)",
         ),
+        Cause::Hung => Finding::problem("unreachable", what, RESUME),
         Cause::Alone => Finding::problem("no-quorum", what, OTHERS_MISSING),
         Cause::OtherHistory => split_brain(&answer.endpoint, &trouble.text),
         Cause::ShardedStore => Finding::unknown(
@@ -222,8 +231,9 @@ fn way_out(trouble: &Trouble) -> String {
              firewall"
                 .to_string()
         }
-        Cause::Unseen => "check the member with `kontiki ctl status`".to_string(),
+        Cause::Unseen => "run `kontiki ctl status` with the member's own address in --endpoints".to_string(),
         Cause::Name => "use a host name that this machine can resolve, or an IP address".to_string(),
+        Cause::Hung => RESUME.to_string(),
         Cause::Alone => OTHERS_MISSING.to_string(),
         Cause::OtherHistory => KEEP_BOTH.to_string(),
         Cause::Away => "try again when a majority of the members is running and responding".to_string(),
@@ -328,6 +338,19 @@ fn agreed_leader(members: &[Member], answered: &BTreeMap<u64, &StatusResponse>, 
     }
 }
 
+/// Members go on naming a leader until their election timeout. Without a confirmed read, it counts only if it has
+/// responded, and a quorum may still be following it.
+fn is_deposed(leader: u64, members: &[Member], answered: &BTreeMap<u64, &StatusResponse>, facts: &Facts) -> bool {
+    let may_follow = |member: &&Member| match answered.get(&member.id) {
+        Some(status) => status.leader == leader,
+        None => facts.trouble_with(member).is_some_and(Trouble::is_on_this_side),
+    };
+    let voters = || members.iter().filter(|member| !member.is_learner);
+    let has_quorum = 2 * voters().filter(may_follow).count() > voters().count();
+    let has_failed = facts.quorum.as_ref().is_err_and(|trouble| !trouble.is_on_this_side());
+    has_failed && !(has_quorum && answered.contains_key(&leader))
+}
+
 fn row(member: &Member, status: Option<&StatusResponse>, leader: u64) -> Row {
     let role = match status {
         None => Role::Unreachable,
@@ -349,12 +372,6 @@ fn row(member: &Member, status: Option<&StatusResponse>, leader: u64) -> Row {
     }
 }
 
-/// Why a member could not be reached at its own addresses.
-fn trouble_with<'a>(member: &Member, facts: &'a Facts) -> Option<&'a Trouble> {
-    let answers = facts.answers.iter().filter(|answer| member.client_urls.iter().any(|url| answer.is_from(url)));
-    answers.filter_map(|answer| answer.status.as_ref().err()).next()
-}
-
 fn unreachable(
     members: &[Member],
     answered: &BTreeMap<u64, &StatusResponse>,
@@ -364,7 +381,8 @@ fn unreachable(
     // Removing a member needs the quorum.
     let Votes { reachable, quorum, .. } = Votes::count(members, answered, facts, true);
     let can_change = reachable >= quorum;
-    for member in members.iter().filter(|member| !answered.contains_key(&member.id)) {
+    let is_missed = |member: &&Member| !answered.contains_key(&member.id) || facts.hidden_by(member).is_some();
+    for member in members.iter().filter(is_missed) {
         // A member of another history has never told this one its addresses.
         if member.client_urls.is_empty() && answered.values().any(is_in_conflict) {
             continue;
@@ -387,7 +405,7 @@ fn unreachable(
             );
             continue;
         }
-        let why = trouble_with(member, facts);
+        let why = facts.trouble_with(member);
         let place = format!("{} ({:x})", member.name, member.id);
         let urls = member.client_urls.join(",");
         findings.push(match why {
@@ -408,6 +426,8 @@ fn unreachable(
                 if why.is_some_and(|trouble| trouble.cause == Cause::Alone) {
                     "check that the member can reach the other members' peer URLs, and check the peer certificates. \
                      The member's log gives the reason"
+                } else if why.is_some_and(|trouble| trouble.cause == Cause::Hung) {
+                    RESUME
                 } else if can_change {
                     "start the member with its existing data directory. If the data directory is lost, replace the \
                      member with `kontiki ctl member replace`"
@@ -577,33 +597,14 @@ fn space(rows: &[Row], answered: &BTreeMap<u64, &StatusResponse>, findings: &mut
 }
 
 fn alarms(facts: &Facts, members: &[Member], findings: &mut Vec<Finding>) {
-    let alarms = match &facts.alarms {
-        Ok(alarms) => alarms,
-        Err(why) => {
-            return findings.push(Finding::unknown(
-                Subject::Alarms,
-                format!("cannot read the alarms: {why}"),
-                way_out(why),
-            ));
+    match &facts.alarms {
+        Ok(raised) => {
+            let is_listed = facts.members.as_ref().is_ok_and(|listed| listed == members);
+            findings.extend(raised.iter().filter_map(|alarm| alarms::finding(alarm, members, is_listed)));
         }
-    };
-    for alarm in alarms {
-        let name = name_of(members, alarm.member_id);
-        let (id, what, advice) = match alarm.alarm() {
-            AlarmType::Nospace => (
-                "alarm-nospace",
-                format!("NOSPACE alarm on {name}: the cluster accepts only reads and deletes"),
-                FREE_SPACE,
-            ),
-            AlarmType::Corrupt => (
-                "alarm-corrupt",
-                format!("CORRUPT alarm on {name}: its data differs from the other members' data"),
-                "compare the members with `kontiki ctl endpoint hashkv --cluster`, replace the member whose hash \
-                 differs, then run `kontiki ctl alarm disarm`",
-            ),
-            AlarmType::None => continue,
-        };
-        findings.push(Finding::problem(id, what, advice).about(alarm.member_id));
+        Err(why) => {
+            findings.push(Finding::unknown(Subject::Alarms, format!("cannot read the alarms: {why}"), way_out(why)));
+        }
     }
 }
 

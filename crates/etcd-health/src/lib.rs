@@ -6,11 +6,13 @@
 //! This crate is internal to the program `kontiki`: its items can change in any version.
 #![allow(missing_docs)]
 
+mod alarms;
 pub mod facts;
 pub mod judge;
 pub mod messages;
 pub mod names;
 mod observation;
+pub mod peers;
 pub mod report;
 pub mod tenants;
 pub mod trouble;

@@ -28,7 +28,9 @@ pub fn observation(members: &[Sighting<'_>], is_listed: bool, facts: &Facts, fin
             Ok(status) if status.errors.iter().any(hangs) => Condition::DiskHangs,
             Ok(status) if is_full(status) => Condition::DiskFull,
             Ok(status) if status.leader == 0 || facts.unheard.contains(&member.id) => Condition::CutOff,
+            Ok(_) if facts.hidden_by(member).is_some() => Condition::Hidden,
             Ok(_) => Condition::Works,
+            Err(Some(trouble)) if trouble.cause == Cause::Hung => Condition::Hung,
             Err(Some(trouble)) if trouble.cause == Cause::Alone => Condition::CutOff,
             Err(Some(trouble)) if trouble.cause == Cause::Hidden => Condition::Hidden,
             Err(Some(trouble)) if trouble.is_on_this_side() => Condition::Unchecked,
@@ -48,7 +50,7 @@ pub fn observation(members: &[Sighting<'_>], is_listed: bool, facts: &Facts, fin
             .map_or_else(|trouble| (!trouble.is_on_this_side()).then_some(false), |()| Some(true)),
     };
     let trouble = |finding: &Finding| kontiki_health::Trouble {
-        stops_writes: finding.id == "alarm-nospace",
+        stops_writes: matches!(finding.id, "alarm-nospace" | "alarm-corrupt"),
         what: sentence(&finding.what),
         action: sentence(&finding.advice),
     };

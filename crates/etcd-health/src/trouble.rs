@@ -21,6 +21,8 @@ pub struct Trouble {
 pub enum Cause {
     /// The member does not respond or cannot do its work. It may be down, and may come back soon.
     Away,
+    /// The member's port accepts connections, so its process exists, but it does not respond.
+    Hung,
     /// The member is running, but does not serve clients before it has reached a majority of its cluster.
     Alone,
     /// The member is running, but serves nothing because the others have another history. The text says what to do.
@@ -37,7 +39,7 @@ pub enum Cause {
     ShardedStore,
     /// A member that asks cannot find it out, although the one that it asks may be well.
     Unseen,
-    /// The address for clients refuses connections, but the other members are connected to that member.
+    /// The member does not respond at its address for clients, but the other members are connected to that member.
     Hidden,
 }
 
@@ -54,6 +56,11 @@ impl Trouble {
              may not be running yet, it may have too many connections (check its log), or this may be a peer port. \
              The client port is usually 2379",
         )
+    }
+
+    /// The member's process exists, but does not respond.
+    pub fn hung() -> Trouble {
+        Trouble { text: "the process accepts connections but does not respond".into(), cause: Cause::Hung }
     }
 
     /// The member is waiting for the other members.
@@ -124,7 +131,7 @@ impl Trouble {
             | Cause::ShardedStore
             | Cause::Unseen
             | Cause::Hidden => true,
-            Cause::Away | Cause::Alone | Cause::OtherHistory | Cause::Name => false,
+            Cause::Away | Cause::Hung | Cause::Alone | Cause::OtherHistory | Cause::Name => false,
         }
     }
 
@@ -138,7 +145,7 @@ impl Trouble {
             | Cause::ShardedStore
             | Cause::Unseen
             | Cause::Hidden => true,
-            Cause::Away | Cause::Alone | Cause::OtherHistory => false,
+            Cause::Away | Cause::Hung | Cause::Alone | Cause::OtherHistory => false,
         }
     }
 }

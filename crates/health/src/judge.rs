@@ -3,7 +3,9 @@
 use std::fmt;
 use std::time::Duration;
 
-use crate::observation::Condition::{self, Abandoned, CutOff, DiskFull, DiskHangs, Hidden, Silent, Unchecked, Works};
+use crate::observation::Condition::{
+    self, Abandoned, CutOff, DiskFull, DiskHangs, Hidden, Hung, Silent, Unchecked, Works,
+};
 use crate::observation::{Group, Observation};
 use crate::runbooks::Product;
 
@@ -49,6 +51,8 @@ impl State {
 pub enum Remedy {
     /// Start so many of these members.
     Start(usize, Vec<String>),
+    /// Resume or restart the hung processes of these members.
+    Resume(Vec<String>),
     /// Repair the disks of these members.
     Disks(Vec<String>),
     /// Repair the network between these members.
@@ -100,6 +104,9 @@ pub fn judge(seen: &Observation) -> ClusterHealth {
         return unknown(format!("This status is {} s old: refresh it.", seen.age.as_secs()));
     }
     if seen.among(&all, &[Works, CutOff, DiskHangs, DiskFull]).is_empty() {
+        if let Some((action, _)) = seen.repair(&all, Hung) {
+            return unknown(action);
+        }
         return unknown(format!(
             "No {noun} is responding. Check that the {noun}s are running, and check the addresses and certificates."
         ));
@@ -145,7 +152,7 @@ pub fn judge(seen: &Observation) -> ClusterHealth {
         Some(1) => format!("Writes work, and the cluster can tolerate one more {noun} failure."),
         Some(spare) => format!("Writes work, and the cluster can tolerate {spare} more {noun} failures."),
     };
-    let repair = [Silent, DiskHangs, DiskFull, CutOff, Abandoned, Hidden]
+    let repair = [Silent, Hung, DiskHangs, DiskFull, CutOff, Abandoned, Hidden]
         .into_iter()
         .find_map(|condition| seen.repair(&all, condition));
     match (repair.or_else(|| seen.relink()), seen.troubles.first()) {
@@ -186,7 +193,7 @@ impl Observation {
         // A confirmed read shows that a majority is alive, even if it does not answer here. It shows nothing about disks.
         let may_vote: &[Condition] = match group.is_confirmed {
             Some(false) => return true,
-            Some(true) => &[Works, CutOff, Silent, Abandoned, Hidden, Unchecked],
+            Some(true) => &[Works, CutOff, Silent, Hung, Abandoned, Hidden, Unchecked],
             None => &[Works, Hidden, Unchecked],
         };
         let hangs = !self.among(&group.voters, &[DiskHangs, DiskFull]).is_empty();
@@ -230,7 +237,7 @@ impl Observation {
 
     /// What gives a group its majority back. No change of members can, because that needs the majority.
     fn revival(&self, group: &Group) -> Action {
-        let absent = self.among(&group.voters, &[Silent, Abandoned, Hidden, Unchecked]);
+        let absent = self.among(&group.voters, &[Silent, Hung, Abandoned, Unchecked]);
         let hanging = self.among(&group.voters, &[DiskHangs, DiskFull]);
         let (needed, answering) = (quorum(group), group.voters.len() - absent.len());
         if needed > group.voters.len() {
@@ -238,7 +245,7 @@ impl Observation {
         }
         if answering >= needed {
             // Enough members run. Either their disks or their connections keep them from being a majority.
-            let running = self.among(&group.voters, &[Works, CutOff, DiskHangs, DiskFull]);
+            let running = self.among(&group.voters, &[Works, CutOff, DiskHangs, DiskFull, Hidden]);
             let network = || {
                 (
                     format!("Check the network between {}.", self.names(&running, "and")),
@@ -250,6 +257,10 @@ impl Observation {
                 .or_else(|| self.repair(&group.voters, DiskFull))
                 .filter(|_| answering - hanging.len() < needed)
                 .unwrap_or_else(network);
+        }
+        // A hung process cannot be started, and it still has its data.
+        if let Some(action) = self.repair(&absent, Hung) {
+            return action;
         }
         let start = match needed - answering {
             missing if missing == absent.len() => self.names(&absent, "and"),
@@ -266,6 +277,11 @@ impl Observation {
         let (names, list) = (self.names(&members, "and"), self.list(&members));
         Some(match condition {
             Silent => (format!("Start {names}."), Some(Remedy::Start(list.len(), list))),
+            Hung => {
+                let verb = if members.len() == 1 { "is" } else { "are" };
+                let words = format!("Resume or restart {names}, which {verb} running but not responding.");
+                (words, Some(Remedy::Resume(list)))
+            }
             DiskHangs => (format!("Check the disk of {names}."), Some(Remedy::Disks(list))),
             DiskFull => (format!("Free up disk space on {names}."), Some(Remedy::Disks(list))),
             CutOff => (

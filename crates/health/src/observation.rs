@@ -45,6 +45,8 @@ pub enum Condition {
     DiskFull,
     /// It does not answer.
     Silent,
+    /// Its port accepts connections, so its process exists, but it does not answer.
+    Hung,
     /// It does not answer, and an operator has given it up.
     Abandoned,
     /// It does not answer at its address for clients, but other members hear it.

@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use crate::Condition::{self, Abandoned, CutOff, DiskHangs, Hidden, Silent, Unchecked, Works};
+use crate::Condition::{self, Abandoned, CutOff, DiskHangs, Hidden, Hung, Silent, Unchecked, Works};
 use crate::{Group, Member, Observation, Product, State, Trouble, judge};
 
 fn one_group(conditions: &[Condition], is_confirmed: Option<bool>) -> Observation {
@@ -58,6 +58,18 @@ fn a_sharded_cluster_has_stores_and_no_members() {
     for conditions in cases {
         let text = judge(&Observation { product: Product::Sharded, ..one_group(conditions, Some(true)) }).to_string();
         assert!(text.contains("store") && !text.contains("member"), "{text}");
+    }
+}
+
+#[test]
+fn a_process_that_runs_is_never_to_be_started() {
+    for (conditions, is_confirmed, action) in [
+        ([Works, Works, Hung], true, "Resume or restart m3, which is running but not responding."),
+        ([CutOff, Hung, Hung], false, "Resume or restart m2 and m3, which are running but not responding."),
+        ([CutOff, Silent, Hung], false, "Resume or restart m3, which is running but not responding."),
+        ([CutOff, Hidden, Silent], false, "Check the network between m1 and m2."),
+    ] {
+        assert_eq!(judge(&one_group(&conditions, Some(is_confirmed))).action, action);
     }
 }
 

@@ -19,6 +19,7 @@ mod doctor;
 #[path = "../../../testing/effort.rs"]
 mod effort;
 mod etcd_files;
+mod false_alarms;
 mod faults;
 mod first_answers;
 #[cfg(target_os = "linux")]

@@ -27,6 +27,11 @@ const REMOVAL_ROUNDS: u32 = 15;
 pub trait Stores {
     fn survey(&self, store: StoreId) -> LocalBoxFuture<'_, Result<Survey, Error>>;
     fn rescue(&self, store: StoreId, step: Step) -> LocalBoxFuture<'_, Result<(), Error>>;
+
+    /// The stores with which a store has peer connections. Stores that share a process have none.
+    fn peers_of(&self, _store: StoreId) -> LocalBoxFuture<'_, Result<Vec<StoreId>, Error>> {
+        Box::pin(std::future::ready(Ok(Vec::new())))
+    }
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -37,6 +42,8 @@ pub enum RecoveryError {
     Refused { store: StoreId, reason: String },
     #[error("store {0} is responding, so it is not lost: remove it from the list of lost stores")]
     NotLost(StoreId),
+    #[error("store {store} is not lost: this command cannot reach it, but store {peer} is connected to it")]
+    StillConnected { store: StoreId, peer: StoreId },
     #[error("store {store} is not responding: {cause}")]
     Silent { store: StoreId, cause: Error },
     #[error("the disk of store {0} is not responding")]
@@ -62,9 +69,13 @@ impl RecoveryError {
                 "If access control is enabled, use a certificate with the `steer` permission. If the store runs an \
                  earlier release, upgrade it.",
             ),
+            RecoveryError::StillConnected { .. } => Some(
+                "Remove it from the list of lost stores, and run this command from a machine that can reach it. If its \
+                 machine has just failed, try again in half a minute.",
+            ),
             RecoveryError::Silent { .. } => Some(
-                "That store may have the most recent data, so start it. If it is also lost, add it to the list of lost \
-                 stores.",
+                "That store may have the most recent data, so make sure that it is running and that this machine can \
+                 reach it. Only if it is also lost, add it to the list of lost stores.",
             ),
             RecoveryError::UnknownMember { .. } => Some(
                 "If that store survived, run this command with its address in --endpoints. If it is also lost, add it \
@@ -203,12 +214,25 @@ impl Recovery<'_> {
         if let Some(store) = self.lost.iter().copied().find(|store| !exists(*store)) {
             return Err(RecoveryError::NoSuchStore(store));
         }
+        self.check_disconnected(&surveys).await?;
         let plan = plan(&surveys, self.lost);
         let of_steps = plan.stages.iter().flatten().filter_map(|(store, step)| Loss::of(&surveys, *store, step));
         let mut losses = Vec::new();
         announce(&mut losses, Loss::of_forced_ranges(&surveys));
         announce(&mut losses, of_steps.chain(Loss::of_frozen_ranges(&plan)));
         Ok(losses)
+    }
+
+    /// A store that does not answer here may be unreachable only from this machine, so the survivors must miss it too.
+    async fn check_disconnected(&self, surveys: &[Survey]) -> Result<(), RecoveryError> {
+        let answers = join_all(surveys.iter().map(|survey| self.stores.peers_of(survey.store))).await;
+        for (survey, answer) in surveys.iter().zip(answers) {
+            let peers = answer.map_err(|cause| RecoveryError::Silent { store: survey.store, cause })?;
+            if let Some(store) = peers.into_iter().find(|peer| self.lost.contains(peer)) {
+                return Err(RecoveryError::StillConnected { store, peer: survey.store });
+            }
+        }
+        Ok(())
     }
 
     /// Recovers the ranges and placement. Each loss is added before its step is taken, so `losses` is complete also after an error.

@@ -54,9 +54,9 @@ pub fn of(cluster: &ClusterStatus, ranges: &[RangeInfo], restoring: bool) -> Vec
             Finding::problem(
                 "The placement service has lost quorum, so it cannot issue timestamps or move ranges.",
                 format!(
-                    "Start the stores that are down ({}). If they are already running, a network partition separates \
-                     them from store {}, which produced this report. If their disks are lost, run `kontiki ranges \
-                     recover`.",
+                    "Bring back the stores that are down ({}). If they are running and are not hung, a network \
+                     partition separates them from store {}, which produced this report. If their disks are lost, run \
+                     `kontiki ranges recover`.",
                     list(&silent),
                     cluster.store
                 ),
@@ -72,7 +72,7 @@ pub fn of(cluster: &ClusterStatus, ranges: &[RangeInfo], restoring: bool) -> Vec
                 format!(
                     "Quorum is lost for {number}, including range {id}. The affected keys cannot be read or written."
                 ),
-                "Start the stores that are down. If their disks are lost, run `kontiki ranges recover`.",
+                "Bring back the stores that are down. If their disks are lost, run `kontiki ranges recover`.",
             )
             .see(sharded::QUORUM_LOST),
         );
@@ -155,7 +155,7 @@ pub fn with_marks(cluster: &ClusterStatus, ranges: &[RangeInfo], marks: &[Settin
 pub fn no_ranges() -> Finding {
     Finding::problem(
         "The store that was queried cannot list the ranges, so this report may be out of date.",
-        "Start the stores that are down, check the network between the stores, or query another store.",
+        "Bring back the stores that are down, check the network between the stores, or query another store.",
     )
     .see(sharded::STORE_DOWN)
 }
@@ -165,7 +165,7 @@ pub fn no_ranges() -> Finding {
 pub fn unconfirmed() -> Finding {
     Finding::problem(
         "The placement service is not responding, so this report may be out of date.",
-        "Start the stores that are down, check the network between the stores, or query another store.",
+        "Bring back the stores that are down, check the network between the stores, or query another store.",
     )
     .see(sharded::QUORUM_LOST)
 }
@@ -191,6 +191,19 @@ fn silence(store: &StoreStatus, can_change: bool) -> Option<Finding> {
         }
         .see(sharded::STORE_DOWN)
     })
+}
+
+/// Corrects the finding that a store is down, once its process is known to exist.
+pub(crate) fn note_hung(found: &mut [Finding], store: &StoreStatus) {
+    let down: Vec<Finding> = [true, false].into_iter().filter_map(|can_change| silence(store, can_change)).collect();
+    for finding in found.iter_mut().filter(|finding| down.contains(finding)) {
+        *finding = Finding::problem(
+            format!("Store {} is hung: its process accepts connections but does not respond.", store.info.id),
+            "Check whether the process is suspended, swapping or blocked on its disk, and resume or restart it. Keep \
+             its data directory.",
+        )
+        .see(sharded::STORE_DOWN);
+    }
 }
 
 pub(crate) fn fill(store: &StoreStatus) -> Option<Finding> {

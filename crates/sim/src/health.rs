@@ -192,9 +192,8 @@ impl<S: Subject> Trial<'_, S> {
     fn follow(&mut self, health: &ClusterHealth) -> Result<(), Violation> {
         let is_among = |member: &NodeId, names: &[String]| names.contains(&self.product.name(*member));
         let helps = |(member, fault): &(&NodeId, &Fault)| match &health.remedy {
-            Some(Remedy::Start(_, names)) => {
-                is_among(member, names) && matches!(fault, Fault::Killed | Fault::Crashed | Fault::Paused)
-            }
+            Some(Remedy::Start(_, names)) => is_among(member, names) && matches!(fault, Fault::Killed | Fault::Crashed),
+            Some(Remedy::Resume(names)) => is_among(member, names) && **fault == Fault::Paused,
             Some(Remedy::Disks(names)) => {
                 is_among(member, names) && matches!(fault, Fault::DiskHangs | Fault::DiskFull)
             }

@@ -5,14 +5,15 @@ use std::time::{Duration, Instant};
 use clap::{Args, Subcommand};
 use kontiki_api::rpc::{
     MemberAddRequest, MemberListRequest, MemberListResponse, MemberPromoteRequest, MemberRemoveRequest,
-    MemberUpdateRequest, StatusRequest,
+    MemberUpdateRequest,
 };
 use kontiki_cli::Failure;
-use kontiki_etcd_client::{Connection, Context};
+use kontiki_etcd_client::Context;
 
 use super::get;
 use super::member_id::{self, Resolved};
 use super::member_show::{Added, Changed};
+use super::member_stopped;
 use super::show;
 
 const SETTLING: Duration = Duration::from_secs(7);
@@ -122,16 +123,10 @@ async fn remove(context: &Context, words: &[String]) -> Result<(), Failure> {
 
 async fn replace(context: &Context, word: &str) -> Result<(), Failure> {
     let printer = show::printer::<Added>(context)?;
-    let listed = members(context, true).await?.members;
-    let old = member_id::find(&listed, word)?.ok_or_else(|| member_id::unknown(&listed, word))?.clone();
-    for url in &old.client_urls {
-        let ask = async |member: &Connection| Ok(member.maintenance().status(StatusRequest {}).await?.into_inner());
-        if context.ask_only(url, ask).await.is_ok_and(|status| status.header.is_some_and(|it| it.member_id == old.id)) {
-            return Err(Failure::error(format!(
-                "cannot replace member {word}: it is still responding at {url}. Stop it first"
-            )));
-        }
-    }
+    let list = members(context, true).await?;
+    let old = member_id::find(&list.members, word)?.ok_or_else(|| member_id::unknown(&list.members, word))?.clone();
+    let stopped = Box::pin(member_stopped::check(context, &list, &old)).await;
+    stopped.map_err(|objection| Failure::error(format!("cannot replace member {word}: {objection}")))?;
     let remove = MemberRemoveRequest { id: old.id };
     let remove = async || context.write(async |to| to.cluster().member_remove(remove).await).await;
     when_settled(remove).await?;

@@ -26,6 +26,7 @@ mod lock;
 mod member;
 mod member_id;
 mod member_show;
+mod member_stopped;
 mod memory;
 pub mod mirror;
 mod move_leader;

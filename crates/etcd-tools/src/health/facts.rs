@@ -5,16 +5,18 @@ use std::time::Duration;
 
 use futures_util::future::{join, join_all};
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use kontiki_api::rpc::{Member, MemberListRequest, StatusRequest, StatusResponse};
+use kontiki_api::rpc::{Member, MemberListRequest, StatusResponse};
 use kontiki_etcd_client::Address;
 use kontiki_etcd_client::calls::{self, confirmed_read};
-use kontiki_etcd_client::http::Request;
 use kontiki_etcd_client::trouble::{Cause, Trouble};
 use kontiki_etcd_client::{Connection, Context};
 pub use kontiki_etcd_health::facts::{Answer, Facts};
 use kontiki_etcd_health::judge::LAG;
-use tokio::time::{Instant, timeout_at};
+use tokio::io::AsyncReadExt as _;
+use tokio::time::{Instant, timeout, timeout_at};
 use tonic::Status;
+
+use super::peers;
 
 /// Time after which the next endpoint is asked, too.
 const HEAD_START: Duration = Duration::from_millis(200);
@@ -43,21 +45,32 @@ pub async fn gather(context: &Context) -> Facts {
     let alive = || answers.iter().filter(|answer| answer.status.is_ok()).map(|answer| &answer.endpoint);
     let (alarms, (quorum, unheard)) =
         join(first_answer(context, alive(), calls::alarms), reads(context, &answers)).await;
+    if began.elapsed() >= STRAGGLERS / 2 {
+        refresh(context, &mut answers).await;
+    }
     let broken_links = check_links(context, members.as_deref().unwrap_or_default(), &mut answers, &are_prompt).await;
-    Facts { broken_links, members, alarms: alarms.map(|answer| answer.alarms), quorum, unheard, answers }
+    let mut facts =
+        Facts { broken_links, members, alarms: alarms.map(|answer| answer.alarms), quorum, unheard, answers };
+    Box::pin(peers::complete(context, &mut facts)).await;
+    facts
 }
 
-/// For each running member and each of its peers, whether it has a connection. Only the metrics tell that.
+/// Asks the responding members again. They may have elected another leader while this command was waiting.
+async fn refresh(context: &Context, answers: &mut [Answer]) {
+    let ask = async |answer: &mut Answer| {
+        if let Ok(Ok(status)) = timeout(STRAGGLERS, context.ask_only(&answer.endpoint, peers::status)).await {
+            answer.status = Ok(status);
+        }
+    };
+    join_all(answers.iter_mut().filter(|answer| answer.status.is_ok()).map(ask)).await;
+}
+
+/// For each running member and each of its peers, whether it has a connection.
 async fn links(context: &Context, answers: &[Answer]) -> BTreeMap<(u64, u64), bool> {
     let of_member = async |answer: &Answer| {
-        let id = answer.status.as_ref().ok()?.header?.member_id;
-        let page = context.http(&answer.endpoint, Request::get("/metrics?verdict=no", STRAGGLERS)).await.ok()?;
-        let link = |line: &str| {
-            let (peer, _) =
-                line.strip_prefix("etcd_network_active_peers{")?.split_once("Remote=\"")?.1.split_once('"')?;
-            Some(((id, u64::from_str_radix(peer, 16).ok()?), !line.ends_with(" 0")))
-        };
-        Some(page.body.lines().filter_map(link).collect::<Vec<_>>())
+        let id = answer.member_id()?;
+        let connections = peers::connections(context, &answer.endpoint, STRAGGLERS).await?;
+        Some(connections.into_iter().map(move |(peer, is_connected)| ((id, peer), is_connected)))
     };
     join_all(answers.iter().map(of_member)).await.into_iter().flatten().flatten().collect()
 }
@@ -153,8 +166,21 @@ async fn status_of(context: &Context, endpoint: &str, spellings: &[&String]) -> 
     let is_alias =
         |url: &String| place(endpoint).is_some_and(|own| Address::parse(url).is_ok_and(|it| it.place == own));
     let aliases = spellings.iter().copied().filter(|url| is_alias(url)).cloned().collect();
-    let ask = async |member: &Connection| Ok(member.maintenance().status(StatusRequest {}).await?.into_inner());
-    Answer { endpoint: endpoint.to_string(), aliases, status: context.ask_only(endpoint, ask).await }
+    let began = Instant::now();
+    let mut status = context.ask_only(endpoint, peers::status).await;
+    let has_waited = began.elapsed() >= STRAGGLERS.min(context.settings.command_timeout);
+    if has_waited && status.as_ref().is_err_and(|trouble| trouble.cause == Cause::Away) && is_hung(endpoint).await {
+        status = Err(Trouble::hung());
+    }
+    Answer { endpoint: endpoint.to_string(), aliases, status, relayed_for: None }
+}
+
+/// The kernel accepts connections for a process that is suspended. A proxy in front of a member that has exited also
+/// accepts them, but closes them.
+async fn is_hung(endpoint: &str) -> bool {
+    let Ok(address) = Address::parse(endpoint) else { return false };
+    let Ok(Ok(mut wire)) = timeout(STRAGGLERS / 2, address.open(None)).await else { return false };
+    timeout(HEAD_START, wire.read_u8()).await.is_err()
 }
 
 /// Removes endpoints that are the same address in another spelling.

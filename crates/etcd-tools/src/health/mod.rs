@@ -2,6 +2,7 @@
 //! that makes a [`report`] of them, and its form on a [`screen`].
 
 pub mod facts;
+pub mod peers;
 pub mod report;
 pub mod screen;
 #[cfg(test)]

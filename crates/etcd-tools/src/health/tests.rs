@@ -2,11 +2,12 @@
 use kontiki_api::rpc::{AlarmMember, AlarmType, Member, ResponseHeader, StatusResponse};
 use kontiki_etcd_client::messages::Refusal;
 use kontiki_etcd_client::trouble::Trouble;
+use kontiki_etcd_health::peers::{Peer, PeerView};
 
 use super::facts::{Answer, Facts};
 use super::judge::judge;
 use super::report::{Report, Role, Weight, json};
-use super::screen;
+use super::{peers, screen};
 
 fn member(id: u64) -> Member {
     Member {
@@ -31,11 +32,16 @@ fn answer(id: u64, change: impl Fn(&mut StatusResponse)) -> Answer {
         ..Default::default()
     };
     change(&mut status);
-    Answer { endpoint: format!("http://c:{id}"), aliases: Vec::new(), status: Ok(status) }
+    Answer { endpoint: format!("http://c:{id}"), aliases: Vec::new(), relayed_for: None, status: Ok(status) }
 }
 
 fn gone(id: u64) -> Answer {
-    Answer { endpoint: format!("http://c:{id}"), aliases: Vec::new(), status: Err(Trouble::away("Connection refused")) }
+    Answer {
+        endpoint: format!("http://c:{id}"),
+        aliases: Vec::new(),
+        relayed_for: None,
+        status: Err(Trouble::away("Connection refused")),
+    }
 }
 
 /// Asked without what it takes to be let in.
@@ -43,6 +49,7 @@ fn locked(id: u64) -> Answer {
     Answer {
         endpoint: format!("http://c:{id}"),
         aliases: Vec::new(),
+        relayed_for: None,
         status: Err(Trouble::settings("it wants a certificate")),
     }
 }
@@ -161,6 +168,48 @@ fn what_the_command_line_lacks_says_nothing_about_the_cluster() {
         "{text}"
     );
     assert!(json(&report).to_string().contains("\"writable\":true"));
+}
+
+#[test]
+fn a_leader_that_has_lost_its_quorum_or_has_died_is_not_shown() {
+    for answers in [vec![answer(1, |_| ()), gone(2), gone(3)], vec![gone(1), answer(2, |_| ()), answer(3, |_| ())]] {
+        let report = judge(&Facts { quorum: Err(Trouble::away("timeout")), ..facts(answers) });
+        assert_eq!(report.leader_name(), None);
+        assert!(report.rows.iter().all(|row| row.role != Role::Leader));
+    }
+}
+
+#[test]
+fn a_cluster_that_confirms_no_read_is_not_called_healthy() {
+    let report = judge(&Facts { quorum: Err(Trouble::away("timeout")), ..well() });
+    assert!(screen::draw(&report, false).starts_with("Cluster 7 is not healthy. Writes have stopped."));
+}
+
+#[test]
+fn a_corrupt_alarm_stops_writes_and_blames_only_a_current_member() {
+    for (member_id, advises_replacement) in [(2, true), (9, false)] {
+        let alarms = Ok(vec![AlarmMember { member_id, alarm: AlarmType::Corrupt as i32 }]);
+        let report = judge(&Facts { alarms, ..well() });
+        assert_eq!(report.writable, Some(false));
+        assert_eq!(report.verdict.action.contains("replace"), advises_replacement);
+    }
+}
+
+#[test]
+fn members_that_must_have_confirmed_the_read_are_not_called_down() {
+    let mut facts = facts(vec![answer(1, |_| ()), gone(2), gone(3)]);
+    peers::merge(&mut facts, &PeerView::default());
+    let report = judge(&facts);
+    assert!(!report.healthy() && !report.has_problems(), "{:?}", report.findings);
+}
+
+#[test]
+fn the_problems_of_a_member_that_only_its_peers_reach_are_reported() {
+    let stalled = answer(3, |status| status.errors = vec![kontiki_etcd_health::messages::DISK_HANGS.into()]);
+    let members = [(3, Peer::Running(Box::new(stalled.status.unwrap())))].into();
+    let mut facts = facts(vec![answer(1, |_| ()), answer(2, |_| ()), gone(3)]);
+    peers::merge(&mut facts, &PeerView { members, ..PeerView::default() });
+    assert_eq!(judge(&facts).verdict.action, "Check the disk of m3.");
 }
 
 #[test]

@@ -31,7 +31,7 @@ async fn members_that_hang_or_are_dead() {
     let arguments = [all.as_str(), "--command-timeout=1s"];
     cluster.pause(0);
     let report = finds(&arguments, &[("member-down", "m0"), ("quorum-at-risk", "")]).await;
-    assert!(report.commands("member-down").iter().all(|line| line.starts_with("# kontiki ctl")), "{report:?}");
+    assert!(report.commands("member-down").is_empty(), "a hung member is not to be replaced: {report:?}");
 
     cluster.kill(1);
     let report = finds(&arguments, &[("no-quorum", "1 of 3"), ("member-down", "m0"), ("member-down", "m1")]).await;

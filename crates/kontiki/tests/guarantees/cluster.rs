@@ -208,6 +208,10 @@ impl Cluster {
         self.members[at].process = None;
     }
 
+    pub fn signal(&self, at: usize, signal: Signal) {
+        self.members[at].process.as_ref().unwrap().signal(signal);
+    }
+
     pub fn restart(&mut self, at: usize) {
         self.stop(at);
         self.start(at);

@@ -3,6 +3,7 @@
 use std::thread::sleep;
 use std::time::Duration;
 
+use rustix::process::Signal;
 use serde_json::Value;
 
 use super::authority::{Authority, replace};
@@ -77,6 +78,11 @@ fn agrees(
     case.cluster.until_serves(2);
     case.expect("degraded", "Start {1}.", 2);
     case.cluster.start(1);
+    case.cluster.until_whole();
+
+    case.cluster.signal(2, Signal::STOP);
+    case.expect("degraded", "Resume or restart {2}, which is running", 0);
+    case.cluster.signal(2, Signal::CONT);
     case.cluster.until_whole();
 
     let follower = (case.cluster.leader() + 1) % 3;
@@ -192,6 +198,23 @@ fn a_recovery_ends_although_the_survivor_was_draining() {
     let text = cluster.tool("ranges", &["recover", &ids[1], &ids[2], "--accept-loss"]).unwrap();
     assert!(text.contains("the lost stores have been removed"), "{text}");
     cluster.until_serves(0);
+}
+
+#[test]
+fn a_store_that_only_the_command_cannot_reach_is_not_given_up() {
+    let mut cluster = Cluster::of_three(&Sharded);
+    let id = Sharded.id(&cluster, 2).to_string();
+    cluster.stop(2);
+    let member = &mut cluster.members[2];
+    member.extra = vec![format!("--advertise={}", member.client_address())];
+    member.client_port = crate::support::free_ports(1)[0];
+    cluster.start(2);
+    let endpoint = cluster.members[0].client_address();
+    eventually(|| {
+        let (_, out, err) =
+            crate::support::run(cluster.place.path(), &["ranges", "--endpoints", &endpoint, "recover", &id]);
+        if err.contains("is connected to it") { Ok(()) } else { Err(out + &err) }
+    });
 }
 
 #[test]

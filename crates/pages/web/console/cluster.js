@@ -175,10 +175,10 @@ export function createCluster(settings) {
       const reached = member.status?.applied ?? (known?.active ? known.match : undefined);
       return front === undefined || reached === undefined ? null : Math.max(0, front - reached);
     },
-    /** Of two that believe to lead, the one of the newer term does. */
+    /** A member that believes it leads has been deposed if another member follows a leader in a newer term. */
     leader() {
-      const leading = members.filter((member) => member.status?.leader === member.id);
-      return leading.sort((a, b) => (b.status?.term ?? 0) - (a.status?.term ?? 0))[0] ?? null;
+      const newest = Math.max(...members.map(({ status }) => status && status.leader !== "0" ? status.term : 0));
+      return members.find(({ id, status }) => status?.leader === id && status.term === newest) ?? null;
     },
     /** @param {() => void} listener called after each round; returns what ends that */
     follow(listener) {

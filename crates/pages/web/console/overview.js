@@ -97,8 +97,9 @@ export function content(member, cluster, seat) {
   const keepsUp = behind <= Math.max(10, writes / seconds);
   const start = Math.max(0, front - SHOWN_ENTRIES);
   const part = (/** @type {number} */ index) => Math.max(0, index - start);
-  const leads = status.leader === status.id;
-  const lost = status.leader === "0" ? "Cannot reach the leader" : cluster.knownOf(member.id)?.active === false ? "Not responding to the leader" : "";
+  const leads = cluster.leader()?.id === member.id;
+  const isDeposed = status.leader === status.id && !leads;
+  const lost = status.leader === "0" || isDeposed ? "Cannot reach the leader" : cluster.knownOf(member.id)?.active === false ? "Not responding to the leader" : "";
   const own = status.errors.map((error) => error.kind === "other" && error.warning).find(Boolean) || undefined;
   const warning = seat?.cut ? "Disconnected from its peers" : lost || own;
   return {

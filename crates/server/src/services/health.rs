@@ -2,7 +2,9 @@
 
 use kontiki_api::health::health_check_response::ServingStatus;
 use kontiki_api::health::{HealthCheckRequest, HealthCheckResponse};
+use kontiki_etcd_health::peers::PEER_SERVICE;
 use kontiki_etcd_health::tenants::TENANTS_SERVICE;
+use kontiki_raft::NodeId;
 use tonic::Status;
 
 use crate::grpc::{self, MessageReader, ResponseStream};
@@ -10,13 +12,24 @@ use crate::metrics;
 use crate::services::exchange::only_request;
 use crate::shared::Server;
 
-/// Adds a service that exists only for clients of the default tenant, in a cluster that has other tenants.
+/// Adds the services that exist only for clients of the default tenant: [`TENANTS_SERVICE`] and [`PEER_SERVICE`].
 pub(crate) fn check_at(server: &Server, request: HealthCheckRequest) -> Result<HealthCheckResponse, Status> {
     let host = || server.store.tenants().and_then(|tenants| tenants.running());
     if request.service == TENANTS_SERVICE && host().is_some_and(|host| host.serves_tenants()) {
         return Ok(HealthCheckResponse { status: ServingStatus::Serving as i32 });
     }
+    if let Some(is_connected) = is_connected(server, &request.service) {
+        let status = if is_connected { ServingStatus::Serving } else { ServingStatus::NotServing };
+        return Ok(HealthCheckResponse { status: status as i32 });
+    }
     check(request)
+}
+
+/// Whether there is a connection, in either direction, with the peer that a service names. `None` if it names none.
+fn is_connected(server: &Server, service: &str) -> Option<bool> {
+    let id = u64::from_str_radix(service.strip_prefix(PEER_SERVICE)?, 16).ok()?;
+    let peers = server.store.transport().filter(|_| server.tenant.is_none())?.statistics();
+    Some(peers.get(&NodeId(id)).is_some_and(|peer| peer.connected || peer.accepted))
 }
 
 /// Only the empty service name exists. It means the whole server.

@@ -98,8 +98,14 @@ pub(crate) async fn try_certificates(server: Arc<Server>) {
 
 /// What the members say now.
 pub(super) async fn facts(server: &Server) -> Facts {
+    facts_within(server, FRESH).await
+}
+
+/// What the members have said at most `age` before this call. Concurrent calls share one round of questions.
+pub(super) async fn facts_within(server: &Server, age: Duration) -> Facts {
+    let called = Instant::now();
     let mut last = server.facts.lock().await;
-    if let Some((_, facts)) = last.as_ref().filter(|(at, _)| at.elapsed() < FRESH) {
+    if let Some((_, facts)) = last.as_ref().filter(|(at, _)| *at + age > called) {
         return facts.clone();
     }
     let facts = gather(server).await;
@@ -115,8 +121,12 @@ async fn gather(server: &Server) -> Facts {
     let read = tokio::time::timeout(TIMEOUT, server.store.read_barrier());
     let (told, read, mut unheard) = tokio::join!(join_all(others.map(ask)), read, unheard(server));
     // The first answer decides which cluster is meant.
-    let mut answers =
-        vec![Answer { endpoint: server.store.name().to_owned(), aliases: Vec::new(), status: Ok(status(server)) }];
+    let mut answers = vec![Answer {
+        endpoint: server.store.name().to_owned(),
+        aliases: Vec::new(),
+        status: Ok(status(server)),
+        relayed_for: None,
+    }];
     let own = server.current_header().member_id;
     let mut broken_links: Vec<_> = unconnected(server).into_iter().map(|other| (own, other)).collect();
     let leads = |(member, told): &(&Member, Result<Told, Trouble>)| {
@@ -125,7 +135,7 @@ async fn gather(server: &Server) -> Facts {
     let leader = told.iter().find_map(leads).unwrap_or_default();
     for (member, mut told) in told {
         // If only the link from here is broken, the leader's word stands for that member.
-        if told.as_ref().is_err_and(|why| why.cause == Cause::Away)
+        if told.as_ref().is_err_and(|why| matches!(why.cause, Cause::Away | Cause::Hung))
             && broken_links.contains(&(own, member.id))
             && !leader.unheard.contains(&member.id)
             && !leader.unconnected.contains(&member.id)
@@ -225,12 +235,27 @@ pub(super) async fn lenient_members(server: &Server) -> Vec<String> {
 
 async fn told_by(server: &Server, member: &Member) -> Result<Told, Trouble> {
     let transport = server.store.transport().ok_or_else(|| unseen("this member is running without peer networking"))?;
+    let began = Instant::now();
     let told = transport.ask_status(NodeId(member.id), TIMEOUT).await;
+    if told.is_err() && began.elapsed() >= TIMEOUT && is_listening(member).await {
+        return Err(Trouble::hung());
+    }
     let told = told.map_err(|failure| match failure.is_about_tls() {
         true => unseen(&failure.to_string()),
         false => Trouble::away(failure.to_string()),
     })?;
     Ok(told.and_then(|bytes| Told::decode(bytes).ok()).unwrap_or_default())
+}
+
+/// The kernel accepts connections for a process that is suspended, but not for one that has exited.
+async fn is_listening(member: &Member) -> bool {
+    let mut attempts = Vec::new();
+    for url in &member.peer_urls {
+        let Some(("http" | "https", address)) = url.split_once("://") else { continue };
+        let address = address.trim_end_matches('/').to_owned();
+        attempts.push(tokio::time::timeout(TIMEOUT / 4, tokio::net::TcpStream::connect(address)));
+    }
+    join_all(attempts).await.iter().any(|attempt| matches!(attempt, Ok(Ok(_))))
 }
 
 fn unseen(text: &str) -> Trouble {

@@ -9,6 +9,7 @@ mod gateway_error;
 mod gateway_stream;
 pub(crate) mod health;
 mod json;
+mod members;
 mod metered_socket;
 #[cfg(feature = "console")]
 pub(crate) mod page;
@@ -82,6 +83,9 @@ async fn route(server: &Arc<Server>, listener_kind: ListenerKind, request: Reque
         }
         ("/debug/traffic", ListenerKind::Clients | ListenerKind::Http) => {
             sample::serve(server, request.method(), request.headers()).await
+        }
+        ("/debug/members", ListenerKind::Clients | ListenerKind::Http) => {
+            Box::pin(members::serve(server, request.method(), request.headers())).await
         }
         // As in etcd, the variables are always available, and the profiles only with --enable-pprof.
         (path, ListenerKind::Clients | ListenerKind::Http)

@@ -72,7 +72,7 @@ async fn examine(referral: Referral) -> Result<Found, String> {
     let ports = match health {
         Some(Ok(health)) => of_cluster(&health, &mut found),
         Some(Err(failure)) => {
-            let advice = "start the stores, or check --endpoints, the client certificate and its permissions. \
+            let advice = "check the stores' processes, --endpoints, the client certificate and its permissions. \
                           `kontiki ranges` accepts the same flags";
             found.add(Finding::new("unreachable", failure.in_one_line(), advice));
             flags.addresses() // an expired certificate may be the reason

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use futures_util::future::LocalBoxFuture;
 use kontiki_backups::Host;
 use kontiki_cli::Failure;
+use kontiki_shards::health::Examiner as _;
 use kontiki_shards::rescue::{Step, Survey};
 use kontiki_shards::{Error, Span, StoreId};
 use kontiki_shards_recovery::forced::{Loss, Recovery, RecoveryError, Retirement, Stores};
@@ -25,6 +26,15 @@ impl Stores for Cluster {
 
     fn rescue(&self, store: StoreId, step: Step) -> LocalBoxFuture<'_, Result<(), Error>> {
         Box::pin(async move { self.remote.rescue(store, &step).await })
+    }
+
+    fn peers_of(&self, store: StoreId) -> LocalBoxFuture<'_, Result<Vec<StoreId>, Error>> {
+        Box::pin(async move {
+            let silent = || Error::Unavailable("it did not report its peer connections".to_owned());
+            let known = self.status.stores.iter().find(|known| known.info.id == store).ok_or_else(silent)?;
+            let checkup = self.remote.examine(self.status.cluster, &known.info).await.map_err(|_| silent())?;
+            Ok(checkup.connected)
+        })
     }
 }
 

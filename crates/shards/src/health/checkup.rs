@@ -27,6 +27,8 @@ pub struct Checkup {
     pub warnings: Vec<(String, String)>,
     /// Stores whose ports for clients it cannot reach.
     pub misses: Vec<StoreId>,
+    /// Stores with which it has a peer connection, in either direction.
+    pub connected: Vec<StoreId>,
     /// Stores to whose ports for stores it has no connection.
     pub unconnected: Vec<StoreId>,
     /// About how many bytes the ranges that it leads have, and how many of them are old versions.
@@ -79,6 +81,7 @@ impl Checkup {
             backup_keys: (backups.interval_ms > 0).then_some(backups.recipients),
             does_disk_hang: store.does_disk_hang(),
             is_disk_full: warnings.contains(&Warning::DiskFull { store: store.id() }),
+            connected: store.connected(),
             unconnected,
             refusal: warnings.iter().find(refuses).map(words),
             warnings: warnings.iter().map(words).collect(),

@@ -27,6 +27,8 @@ const HEARD_MS: u64 = 2_200;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Absence {
     Silent,
+    /// Its port takes connections, but nothing answers in time.
+    Hung,
     /// Its port takes connections, but they fail for this reason.
     Refuses(String),
 }
@@ -35,6 +37,11 @@ pub enum Absence {
 pub trait Examiner: Sync {
     /// The checkup of a store of this cluster, if it answers.
     fn examine<'a>(&'a self, cluster: u64, store: &'a StoreInfo) -> BoxFuture<'a, Result<Checkup, Absence>>;
+
+    /// Whether the client port of a store accepts connections. The kernel does that even for a suspended process.
+    fn is_listening<'a>(&'a self, _store: &'a StoreInfo) -> BoxFuture<'a, bool> {
+        Box::pin(std::future::ready(false))
+    }
 }
 
 /// The cluster as it is now.
@@ -66,7 +73,9 @@ impl Health {
         let elapsed = || client.now() - began;
         let ask = async |store: &StoreStatus| {
             let checkup = client.within(TIMEOUT, examiner.examine(status.cluster, &store.info)).await;
-            (store.info.id, checkup.unwrap_or(Err(Absence::Silent)))
+            let is_hung =
+                checkup.is_none() && client.within(TIMEOUT / 6, examiner.is_listening(&store.info)).await == Some(true);
+            (store.info.id, checkup.unwrap_or(Err(if is_hung { Absence::Hung } else { Absence::Silent })))
         };
         let present = status.stores.iter().filter(|store| store.info.state != StoreState::Removed);
         let answers = join_all(present.map(ask)).await;
@@ -96,8 +105,10 @@ impl Health {
         let marks = if let Some(Ok(Response::Settings(_, marks))) = marks { Some(marks) } else { None };
         let is_confirmed = marks.is_some() || is_reached;
         correct(&mut status, &mut ranges, &checkups, is_confirmed);
+        let hung: Vec<StoreId> =
+            answers.iter().filter(|(_, answer)| matches!(answer, Err(Absence::Hung))).map(|(id, _)| *id).collect();
         let mut health =
-            conclude(status, ranges, &checkups, marks.as_deref().unwrap_or_default(), is_confirmed, elapsed());
+            conclude(status, ranges, &checkups, &hung, marks.as_deref().unwrap_or_default(), is_confirmed, elapsed());
         for (id, answer) in &answers {
             if let Err(Absence::Refuses(reason)) = answer {
                 health.note_refusal(*id, reason);
@@ -174,6 +185,7 @@ fn conclude(
     status: ClusterStatus,
     ranges: Vec<RangeInfo>,
     checkups: &BTreeMap<StoreId, Checkup>,
+    hung: &[StoreId],
     marks: &[Setting],
     is_confirmed: bool,
     age: Duration,
@@ -190,6 +202,7 @@ fn conclude(
         Some(_) => Condition::Works,
         None if store.is_up => Condition::Hidden,
         None if store.info.state == StoreState::Draining => Condition::Abandoned,
+        None if hung.contains(&store.info.id) => Condition::Hung,
         None => Condition::Silent,
     };
     let places =
@@ -236,6 +249,9 @@ fn conclude(
     let is_any_cut_off = conditions.values().any(|condition| *condition == Condition::CutOff);
     let under_replicated = if is_any_cut_off { 0 } else { status.under_replicated };
     let mut others = findings::with_marks(&ClusterStatus { under_replicated, ..status.clone() }, &ranges, marks);
+    for store in stores.iter().filter(|store| condition(store) == Condition::Hung) {
+        findings::note_hung(&mut others, store);
+    }
     // Both only follow from a placement without a majority, which has a finding of its own.
     if ranges.is_empty() && findings::has_majority(&status, &status.placement.descriptor) {
         others.insert(0, findings::no_ranges());

@@ -23,6 +23,8 @@ use crate::service::Service;
 use crate::store::Store;
 
 const REMOVE_AGAIN: Duration = Duration::from_secs(1);
+/// With the default settings, placement notices in a third of this time that a store has stopped.
+const MISSED_WITHIN: Duration = Duration::from_secs(12);
 
 /// A store that wants to join.
 pub struct Applicant<'a> {
@@ -89,6 +91,7 @@ impl Applicant<'_> {
                     old.id, old.peer_url
                 )));
             }
+            until_missed(service, old.id, MISSED_WITHIN).await?;
             service.call(None, Request::Steer(Steer::Drain(old.id))).await?;
         }
 
@@ -210,6 +213,25 @@ pub async fn remove_when_drained(store: Store, old: StoreId) {
     }
 }
 
+/// Waits until placement misses the store that is to be replaced, which may be unreachable only from this machine. The
+/// wait is limited, because otherwise the next restart of a healthy store would replace it.
+async fn until_missed(service: &dyn Service, old: StoreId, limit: Duration) -> Result<(), Setback> {
+    let deadline = tokio::time::Instant::now() + limit;
+    while tokio::time::Instant::now() < deadline {
+        let Response::Cluster(status) = service.call(None, Request::Placement(Placement::Cluster)).await? else {
+            return Err(unexpected());
+        };
+        if !status.stores.iter().any(|store| store.info.id == old && store.is_up) {
+            return Ok(());
+        }
+        tokio::time::sleep(MISSED_WITHIN / 60).await;
+    }
+    Err(refused(format!(
+        "--replace {old}: this machine cannot reach that store, but it is still sending heartbeats to the placement \
+         service; stop it first"
+    )))
+}
+
 /// True if one side does not accept the certificate of the other. With TLS 1.3, the side that dials learns only after
 /// the handshake that its own was refused.
 fn is_about_certificates(failure: &AskFailure) -> bool {
@@ -235,7 +257,30 @@ fn is_loopback(url: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::future::BoxFuture;
+
     use super::*;
+    use crate::api::{ClusterStatus, StoreStatus};
+
+    /// A placement service that hears store 1 until this moment.
+    struct HearsUntil(tokio::time::Instant);
+
+    impl Service for HearsUntil {
+        fn call(&self, _: Option<StoreId>, _: Request) -> BoxFuture<'_, Result<Response, Error>> {
+            let info = StoreInfo { id: StoreId(1), ..StoreInfo::default() };
+            let store = StoreStatus { info, is_up: tokio::time::Instant::now() < self.0, ..StoreStatus::default() };
+            let status = ClusterStatus { stores: vec![store], ..ClusterStatus::default() };
+            Box::pin(std::future::ready(Ok(Response::Cluster(Box::new(status)))))
+        }
+    }
+
+    #[tokio::test]
+    async fn a_store_is_replaced_only_once_placement_misses_it() {
+        let heard_for = |time| HearsUntil(tokio::time::Instant::now() + time);
+        assert!(until_missed(&heard_for(Duration::from_millis(100)), StoreId(1), MISSED_WITHIN).await.is_ok());
+        let outcome = until_missed(&heard_for(100 * MISSED_WITHIN), StoreId(1), Duration::from_millis(100)).await;
+        assert!(matches!(outcome, Err(Setback::Final(_))));
+    }
 
     #[test]
     fn addresses_that_cannot_work_together_are_refused() {

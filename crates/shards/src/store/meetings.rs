@@ -46,6 +46,13 @@ impl Store {
         self.0.transport.get_or_init(|| std::sync::Arc::downgrade(transport));
     }
 
+    /// The stores with which this one has a connection, in either direction.
+    pub(crate) fn connected(&self) -> Vec<StoreId> {
+        let peers = self.0.transport.get().and_then(std::sync::Weak::upgrade).map(|transport| transport.statistics());
+        let connected = peers.into_iter().flatten().filter(|(_, peer)| peer.connected || peer.accepted);
+        connected.map(|(id, _)| StoreId(id.0)).collect()
+    }
+
     /// The stores to which this one has no connection.
     pub(crate) fn unconnected(&self) -> Vec<StoreId> {
         let peers = self.0.transport.get().and_then(std::sync::Weak::upgrade).map(|transport| transport.statistics());

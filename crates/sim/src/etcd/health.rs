@@ -7,22 +7,26 @@ use kontiki_api::rpc::{AlarmMember, AlarmType, Member, ResponseHeader, StatusRes
 use kontiki_etcd_health::facts::{Answer, Facts};
 use kontiki_etcd_health::judge::judge;
 use kontiki_etcd_health::trouble::Trouble;
-use kontiki_health::ClusterHealth;
+use kontiki_health::{ClusterHealth, State};
 use kontiki_kv::{Alarm, Command};
 use kontiki_raft::NodeId;
 use kontiki_store::Store;
 
 use super::directory::Directory;
 use super::requests::put;
+use super::witness::EtcdWitness;
 use super::{EtcdSubject, Mix};
 use crate::cluster::Cluster;
 use crate::executor::Spawner;
 use crate::health::{self, Product, VALUE, WRITE_TIMEOUT};
 use crate::observation::Violation;
+use crate::script::{Action, Target};
 use crate::swarm::Plan;
 
 const TIMEOUT: Duration = Duration::from_secs(1);
 const ATTEMPT: Duration = Duration::from_millis(300);
+/// A split-brain alarm must begin, and end, within this time.
+const ALARM_DELAY: Duration = Duration::from_secs(8);
 
 #[derive(Clone)]
 struct Members {
@@ -44,7 +48,46 @@ pub fn try_etcd_health(seed: u64) -> Result<usize, Violation> {
     let members = Members { directory, spawner: cluster.spawner().clone(), ids: cluster.ids() };
     let outcome = health::run(&mut cluster, &members);
     cluster.drop_tasks();
-    outcome
+    let checked = outcome?;
+
+    // Only this subject lets members start on the wrong volumes.
+    let witness = EtcdWitness::default();
+    let directory = witness.directory.clone();
+    let mut cluster = Cluster::new(Plan::calm(seed, 3 + seed % 2 * 2), witness, Vec::new())?;
+    let members = Members { directory, spawner: cluster.spawner().clone(), ids: cluster.ids() };
+    let outcome = try_split_brain(&mut cluster, &members);
+    cluster.drop_tasks();
+    Ok(checked + outcome?)
+}
+
+/// One member runs on its volume of an earlier cluster, and then on the right one again. No other member is restarted.
+fn try_split_brain(cluster: &mut Cluster<EtcdWitness>, members: &Members) -> Result<usize, Violation> {
+    let seed = cluster.plan().seed;
+    let member = members.ids[seed as usize % members.ids.len()];
+    let take_volume = |cluster: &mut Cluster<EtcdWitness>| {
+        cluster.run_for(Duration::from_secs(5))?;
+        cluster.act(&Action::Kill(Target::Member(member.0)))?;
+        Ok::<_, Violation>(cluster.disk(member).and_then(|disk| disk.copy(seed).ok()).expect("no power fails here"))
+    };
+    let foreign = take_volume(cluster)?;
+    members.ids.iter().try_for_each(|id| cluster.mount(*id, None, "wiped-volume"))?;
+    cluster.act(&Action::StartAll)?;
+    let right = take_volume(cluster)?;
+    let mut checked = 0;
+    for (volume, kind, truth) in
+        [(foreign, "volume-of-other-cluster", State::Degraded), (right, "right-volume", State::Healthy)]
+    {
+        cluster.mount(member, Some(volume), kind)?;
+        cluster.act(&Action::StartAll)?;
+        cluster.run_for(ALARM_DELAY)?;
+        let verdict = health::wait(cluster, members.judge())?;
+        if verdict.state != truth {
+            let what = format!("with {kind} at {member}, it is {truth:?}, but the verdict is: {verdict}");
+            return Err(Violation { property: "the verdict is true", at: cluster.now(), what });
+        }
+        checked += 1;
+    }
+    Ok(checked)
 }
 
 impl Members {
@@ -59,7 +102,7 @@ impl Members {
         let ((respond, response), call) = (tokio::sync::oneshot::channel(), call(connection.store));
         self.spawner.spawn_in(connection.scope, Box::pin(async move { drop(respond.send(call.await)) }));
         let response = self.spawner.timeout(timeout, response).await;
-        response.and_then(Result::ok).flatten().ok_or_else(|| Trouble::away("no response"))
+        response.ok_or_else(Trouble::hung)?.ok().flatten().ok_or_else(|| Trouble::away("no response"))
     }
 }
 

@@ -17,7 +17,7 @@ use crate::subject::{Birth, Process, StartFailure, Subject};
 /// Members of the store, without clients of their own.
 #[derive(Debug, Default)]
 pub(crate) struct EtcdWitness {
-    directory: Directory,
+    pub(super) directory: Directory,
     excluded: BTreeSet<NodeId>,
 }
 

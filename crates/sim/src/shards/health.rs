@@ -71,6 +71,10 @@ impl Stores {
 }
 
 impl Examiner for Stores {
+    fn is_listening<'a>(&'a self, store: &'a StoreInfo) -> BoxFuture<'a, bool> {
+        Box::pin(std::future::ready(self.0.stores.get(store.id).is_some()))
+    }
+
     fn examine<'a>(&'a self, _cluster: u64, store: &'a StoreInfo) -> BoxFuture<'a, Result<Checkup, Absence>> {
         Box::pin(async move {
             let (store, scope) = self.0.stores.lock().running.get(&store.id).cloned().ok_or(Absence::Silent)?;

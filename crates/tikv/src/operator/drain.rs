@@ -27,7 +27,7 @@ fn check_others_are_up(status: &ClusterStatus, store: StoreId) -> Result<(), Fin
     let Some(down) = down.first().map(|down| down.info.id).filter(|_| (up.len() as u64) < status.replicas) else {
         return Ok(());
     };
-    let advice = format!("Start store {down} first. If store {down} is permanently lost, drain it instead.");
+    let advice = format!("Bring back store {down} first. If store {down} is permanently lost, drain it instead.");
     Err(Finding::problem(format!("store {store} cannot be drained while store {down} is down"), advice))
 }
 
@@ -49,7 +49,7 @@ pub async fn check_majorities(
     Ok(ranges.find(|range| range.voters.contains(&store) && !has_majority(status, range)).map_or(Ok(()), |stuck| {
         Err(Finding::problem(
             format!("store {store} cannot be drained: it is down, and range {} has no quorum without it", stuck.id),
-            "Start the stores that are down. If their disks are lost, run `kontiki ranges recover`.",
+            "Bring back the stores that are down. If their disks are lost, run `kontiki ranges recover`.",
         ))
     }))
 }

@@ -43,6 +43,7 @@ pub fn health(health: &Health) -> Value {
             Some(Condition::CutOff) => "cut off".into(),
             Some(Condition::DiskHangs) => "disk hangs".into(),
             Some(Condition::DiskFull) => "disk full".into(),
+            Some(Condition::Hung) => "hung".into(),
             Some(Condition::Hidden) => "not reachable".into(),
             Some(Condition::Works | Condition::Silent | Condition::Abandoned | Condition::Unchecked) | None => {
                 Value::Null

@@ -224,6 +224,13 @@ impl Known {
 }
 
 impl Examiner for Remote {
+    fn is_listening<'a>(&'a self, store: &'a StoreInfo) -> futures_util::future::BoxFuture<'a, bool> {
+        Box::pin(async move {
+            let Ok(address) = Address::parse(&store.client_url, false) else { return false };
+            tokio::net::TcpStream::connect(address.socket()).await.is_ok()
+        })
+    }
+
     fn examine<'a>(
         &'a self,
         cluster: u64,

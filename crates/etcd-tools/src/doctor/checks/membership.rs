@@ -1,5 +1,6 @@
 //! Who is there, and whether that is enough: the findings of `ctl status` with commands, and the shape of the cluster.
 
+use kontiki_etcd_client::trouble::Cause;
 use std::collections::BTreeSet;
 
 use kontiki_cli::doctor::finding::{Finding, Found, MemberLine};
@@ -96,7 +97,7 @@ fn adopt(case: &Case<'_>, finding: &report::Finding, found: &mut Found) {
     });
 }
 
-const REGAIN_QUORUM: &str = "start the missing members with their existing data directories, and check the network \
+const REGAIN_QUORUM: &str = "bring the missing members back with their existing data directories, and check the network \
                              between them. This recovers the cluster without data loss. As a last resort, if most \
                              members have permanently lost their data, create a new cluster from the survivors' \
                              data with `kontiki recover`, or start one survivor with --force-new-cluster (for that \
@@ -109,6 +110,11 @@ const MAKE_ROOM: &str = "delete unneeded keys, compact (which discards all histo
 fn missing(case: &Case<'_>, finding: &report::Finding) -> Finding {
     let report::Finding { id, member, what, advice, .. } = finding;
     let listed = case.cluster.facts.members.iter().flatten().find(|listed| Some(listed.id) == *member);
+    // A member whose process is running needs neither a start nor a replacement.
+    let trouble = listed.and_then(|member| case.cluster.facts.trouble_with(member));
+    if trouble.is_some_and(|trouble| matches!(trouble.cause, Cause::Hung | Cause::Alone)) {
+        return Finding::new(id, what, advice);
+    }
     let Some(member) = listed.filter(|_| case.report.reachable >= case.report.quorum) else {
         return Finding::new(
             id,

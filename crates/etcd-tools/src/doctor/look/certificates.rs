@@ -20,13 +20,16 @@ pub fn in_files(context: &Context, config: Option<&Settings>) -> Vec<Certificate
 pub async fn presented(context: &Context, facts: &Facts) -> Vec<Certificates> {
     let is_down = |url: &String| {
         let mut answers = facts.answers.iter().filter(|answer| answer.is_from(url));
-        answers.any(|answer| answer.status.as_ref().is_err_and(|why| matches!(why.cause, Cause::Away | Cause::Name)))
+        answers.any(|answer| {
+            answer.status.as_ref().is_err_and(|why| matches!(why.cause, Cause::Away | Cause::Hung | Cause::Name))
+        })
     };
     let members = facts.members.iter().flatten().filter(|member| !member.client_urls.iter().all(is_down));
     let of_peers = members.flat_map(|member| &member.peer_urls).filter(|url| url.starts_with("https://"));
     let uses_tls =
         |url: &&String| Address::parse(url).is_ok_and(|address| !matches!(context.tls.for_address(&address), Ok(None)));
-    let of_clients = facts.answers.iter().map(|answer| &answer.endpoint).filter(uses_tls).filter(|url| !is_down(url));
+    let asked = facts.answers.iter().filter(|answer| answer.relayed_for.is_none());
+    let of_clients = asked.map(|answer| &answer.endpoint).filter(uses_tls).filter(|url| !is_down(url));
     let fetch = async |url: &String| Certificates {
         origin: Origin::Port(url.clone()),
         read: fetch(context, url).await,

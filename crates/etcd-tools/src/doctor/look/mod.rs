@@ -91,7 +91,7 @@ const NOBODY: &str = "no member is responding to requests";
 fn running(facts: &Facts) -> Vec<&Answer> {
     let id = |answer: &Answer| answer.status.as_ref().ok().and_then(|status| status.header).map(|head| head.member_id);
     let mut running: Vec<&Answer> = Vec::new();
-    for answer in &facts.answers {
+    for answer in facts.answers.iter().filter(|answer| answer.relayed_for.is_none()) {
         let is_new = match &answer.status {
             Ok(_) => running.iter().all(|known| id(known) != id(answer)),
             Err(trouble) => {
