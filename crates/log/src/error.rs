@@ -41,8 +41,9 @@ pub enum LogError {
     /// Data that was durable has changed, and the log cannot know what it was.
     #[error(
         "log: {} is corrupt at byte {offset}: {damage}. It is impossible to determine which entries were lost, so \
-         this node cannot safely continue. Remove the node from the cluster, then add a replacement with an empty \
-         data directory",
+         this node cannot safely continue. Keep its data directory, which may hold the only copy of the data. If the \
+         directory was copied, stop the original node and copy it again. Otherwise, replace this node if the other \
+         nodes have a quorum, or restore a backup if they do not",
         .file.display()
     )]
     #[doc(alias("corrupt", "corruption"))]

@@ -82,9 +82,9 @@ pub enum Finding {
         /// What is missing.
         damage: Damage,
     },
-    /// The contents of a batch are unknown, but no longer needed. Opening the log removes its segment and all earlier
-    /// ones.
-    #[error("log: {}: corrupt at byte {offset} ({damage}); this segment is no longer needed", .file.display())]
+    /// A segment is missing or the contents of a batch are unknown, but neither is needed any longer. Opening the log
+    /// removes that segment and all earlier ones.
+    #[error("log: {}: {}", .file.display(), describe_needless(*.offset, .damage))]
     Needless {
         /// The segment.
         file: PathBuf,
@@ -115,4 +115,30 @@ pub enum Finding {
         /// The operating system's error.
         error: String,
     },
+}
+
+impl Finding {
+    /// True for obsolete segments that look as an earlier copy of the directory leaves them. They are no sign of a
+    /// failing disk.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_left_by_copy(&self) -> bool {
+        matches!(self, Finding::Needless { damage, .. } if is_left_by_copy(damage))
+    }
+}
+
+fn is_left_by_copy(damage: &Damage) -> bool {
+    matches!(
+        damage,
+        Damage::MissingSegment(_) | Damage::Renamed { .. } | Damage::Identity { reason: BatchProblem::NoMagic, .. }
+    )
+}
+
+fn describe_needless(offset: u64, damage: &Damage) -> String {
+    if is_left_by_copy(damage) {
+        return "found obsolete segments, probably from an earlier copy of this directory; the newer segments contain \
+                the complete log"
+            .to_owned();
+    }
+    format!("corrupt at byte {offset} ({damage}); this segment is no longer needed")
 }

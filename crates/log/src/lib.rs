@@ -60,6 +60,7 @@
 //! ```
 
 mod bug;
+mod contents;
 mod error;
 mod finding;
 mod format;
@@ -73,6 +74,8 @@ mod segments;
 mod types;
 mod write;
 
+#[doc(hidden)]
+pub use contents::{Contents, remove_log};
 pub use error::{BatchProblem, Damage, LogError, Misfit, Proof};
 pub use finding::Finding;
 pub use format::names::segment_name;

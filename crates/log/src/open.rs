@@ -57,9 +57,30 @@ impl Log {
         Ok((log, recovered))
     }
 
+    /// Replays the segments that make up the log.
+    ///
+    /// A directory that was copied over an earlier copy of itself also has segments that the log has removed in between.
+    /// They are all older than the log's own segments, which hold every vote and every entry that is not compacted. If a
+    /// segment that is needed is really lost, entries are missing from the segments after it, and replay fails.
+    pub(crate) fn replay_needed(
+        &mut self,
+        listing: &mut Listing,
+        seen: &mut dyn FnMut(&Found, &Batch<'_>),
+    ) -> Result<Vec<Plan>, LogError> {
+        let replayed = self.replay_readable(listing, seen);
+        match (replayed, listing.interruption.take()) {
+            (Err(LogError::Damaged { damage: Damage::MissingEntries { .. }, .. }), Some(cause)) => Err(cause),
+            (Ok(plans), Some(LogError::Damaged { file, offset, damage })) => {
+                self.findings.push(Finding::Needless { file, offset, damage });
+                Ok(plans)
+            }
+            (replayed, _) => replayed,
+        }
+    }
+
     /// Replays all segments. If the contents of a batch are unknown, the segments after it may still hold everything
     /// that is needed, because the first batch of each segment has the state of every group.
-    pub(crate) fn replay_needed(
+    fn replay_readable(
         &mut self,
         listing: &mut Listing,
         seen: &mut dyn FnMut(&Found, &Batch<'_>),
@@ -74,7 +95,7 @@ impl Log {
             self.shared = EntryStorage::new(self.options.cache_bytes);
             self.settled = 0;
             if let Ok(plans) = self.replay(&listing.segments[start..], seen) {
-                listing.unneeded = listing.segments.drain(..start).collect();
+                listing.skip(start);
                 if let LogError::Damaged { file, offset, damage } = refused {
                     self.findings.push(Finding::Needless { file, offset, damage });
                 }

@@ -3,6 +3,8 @@
 
 mod atlas;
 mod behaviour;
+mod contents;
+mod copies;
 mod corruption;
 mod crash;
 mod decode;

@@ -37,8 +37,8 @@ impl Log {
             }
             self.repair_log(found, plan, position == newest)?;
         }
-        for found in &listing.unneeded {
-            self.remove_segment(&found.names)?;
+        for names in &listing.unneeded {
+            self.remove_segment(names)?;
         }
         let gone = self.remove_oldest(&plans)?;
         for (position, (found, plan)) in listing.segments.iter().zip(&plans).enumerate().skip(gone) {
@@ -212,6 +212,9 @@ impl Log {
         let leftovers = &listing.leftovers;
         for (kind, number) in leftovers {
             let kinds = match kind {
+                // An earlier copy of the directory has left the segment that became this spare. That segment will be
+                // recycled again, under the same name.
+                FileKind::Spare if listing.has_segment(*number) => continue,
                 FileKind::Spare => [FileKind::Spare, FileKind::SpareLedger],
                 FileKind::Reserve => [FileKind::Reserve, FileKind::ReserveLedger],
                 _ => continue,

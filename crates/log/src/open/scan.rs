@@ -19,10 +19,12 @@ use crate::types::Identity;
 /// The files in a log's directory.
 #[derive(Debug)]
 pub(crate) struct Listing {
-    /// Oldest first.
+    /// The newest segments that follow each other without interruption, oldest first.
     pub(crate) segments: Vec<Found>,
-    /// Earlier segments that cannot be read, and that nobody needs.
-    pub(crate) unneeded: Vec<Found>,
+    /// Earlier segments. They are removed if `segments` hold every entry that is needed.
+    pub(crate) unneeded: Vec<SegmentNames>,
+    /// The missing or unreadable segment that separates the earlier segments from `segments`.
+    pub(crate) interruption: Option<LogError>,
     /// Files of interrupted writes, and spares.
     pub(crate) leftovers: Vec<(FileKind, u64)>,
 }
@@ -30,7 +32,22 @@ pub(crate) struct Listing {
 impl Listing {
     /// True for an unnamed ledger whose segment exists.
     pub(crate) fn may_be_ledger(&self, (kind, number): (FileKind, u64)) -> bool {
-        kind == FileKind::NewLedger && self.segments.iter().any(|found| found.header.number == number)
+        kind == FileKind::NewLedger && self.has_segment(number)
+    }
+
+    pub(crate) fn has_segment(&self, number: u64) -> bool {
+        self.segments.iter().any(|found| found.header.number == number)
+    }
+
+    /// Gives up the oldest `count` segments.
+    pub(crate) fn skip(&mut self, count: usize) {
+        self.unneeded.extend(self.segments.drain(..count).map(|found| found.names));
+    }
+
+    /// Gives up all segments so far, because replay cannot continue from them.
+    fn interrupt(&mut self, reason: LogError) {
+        self.skip(self.segments.len());
+        self.interruption = Some(reason);
     }
 }
 
@@ -84,7 +101,7 @@ impl FoundFile {
 
 /// Opens every segment. If `identity` is `None`, the log may belong to any member, but to only one.
 pub(crate) fn list(disk: &dyn Disk, dir: &Path, mut identity: Option<Identity>) -> Result<Listing, LogError> {
-    let mut listing = Listing { segments: Vec::new(), unneeded: Vec::new(), leftovers: Vec::new() };
+    let mut listing = Listing { segments: Vec::new(), unneeded: Vec::new(), interruption: None, leftovers: Vec::new() };
     let mut numbers = BTreeMap::<u64, [bool; 2]>::new();
     for name in disk.list(dir).map_err(io("list", dir))? {
         match FileKind::of(&name) {
@@ -94,11 +111,25 @@ pub(crate) fn list(disk: &dyn Disk, dir: &Path, mut identity: Option<Identity>) 
             None => {} // not a file of the log
         }
     }
+    let newest = numbers.keys().next_back().copied();
     for (number, there) in numbers {
-        let found = open(disk, dir, number, there, identity)?;
+        let found = match open(disk, dir, number, there, identity) {
+            // A file that was recycled while it was being copied has the header of another segment.
+            Err(error @ LogError::Damaged { .. }) if Some(number) != newest => {
+                listing.interrupt(error);
+                listing.unneeded.push(SegmentNames::new(disk, dir, [FileKind::Segment, FileKind::Ledger], number));
+                continue;
+            }
+            opened => opened?,
+        };
         identity = Some(found.header.identity);
         if let Some(before) = listing.segments.last() {
-            check_follows(dir, before, &found)?;
+            check_sequence(before, &found)?;
+            let expected = before.header.number + 1;
+            if number != expected {
+                let damage = Damage::MissingSegment(expected);
+                listing.interrupt(LogError::Damaged { file: dir.to_path_buf(), offset: 0, damage });
+            }
         }
         listing.segments.push(found);
     }
@@ -212,12 +243,7 @@ fn begins_with_row(ledger: &FoundFile, path: &Path, header: &SegmentHeader) -> b
     bytes.get(start..).is_some_and(|here| LedgerRow::check(here, header.seal(), start as u64, header.bytes).is_ok())
 }
 
-fn check_follows(dir: &Path, before: &Found, found: &Found) -> Result<(), LogError> {
-    let expected = before.header.number + 1;
-    if found.header.number != expected {
-        let file = dir.to_path_buf();
-        return Err(LogError::Damaged { file, offset: 0, damage: Damage::MissingSegment(expected) });
-    }
+fn check_sequence(before: &Found, found: &Found) -> Result<(), LogError> {
     let (least, first) = (before.header.first_sequence + 1, found.header.first_sequence);
     if first < least {
         let damage = Damage::WrongSequence { expected: least, found: first };
