@@ -37,8 +37,8 @@ pub enum EngineError {
     #[error(
         "group {group}: found a checkpoint at entry {checkpoint}, but no write-ahead log for this group. The log was \
          moved or deleted, or the wrong log directory is configured. Move the log back or correct its path. If the \
-         log is permanently lost, remove this node from the cluster and add a replacement with an empty data \
-         directory, or restore the cluster from a backup"
+         log is permanently lost, keep the data directory. Replace this node if the other nodes have a quorum, or \
+         restore the cluster from a backup if they do not"
     )]
     LogLost {
         /// The group.

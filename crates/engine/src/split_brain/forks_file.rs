@@ -3,8 +3,9 @@
 //! A fork is detectable only while the leader still has the surrounding entries. After a restart, the leader may send a
 //! snapshot instead, which would overwrite the very data that the replica has isolated itself to preserve.
 //!
-//! Each line holds a group, the leader that revealed the fork, and the index of the fork, in decimal. The file exists
-//! only if there are forks.
+//! Each line holds a group, the leader that revealed the fork, and the index of the fork, in decimal. The file is
+//! created for the first fork. It is emptied rather than removed after the last one, so that a copy of the directory
+//! overwrites the file in an earlier copy.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -48,16 +49,34 @@ impl ForksFile {
     /// Replaces the content, atomically and durably.
     pub fn save(&self, forks: &Forks) -> io::Result<()> {
         let (path, new) = (self.dir.join(NAME), self.dir.join(NEW_NAME));
-        if !forks.is_empty() {
+        if !forks.is_empty() || self.disk.exists(&path)? {
             let lines = forks.iter().map(|(group, (leader, at))| format!("{} {} {}\n", group.0, leader.0, at.0));
             let (text, file) = (lines.collect::<String>(), self.disk.open(&new, OpenMode::ExistingOrNew)?);
             file.write_all_at(text.as_bytes(), 0)?;
             file.set_len(text.len() as u64)?;
             file.sync_data()?;
             self.disk.rename(&new, &path)?;
-        } else if self.disk.exists(&path)? {
-            self.disk.remove(&path)?;
         }
         self.disk.sync_dir(&self.dir)
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test ends at the first surprise")]
+mod tests {
+    use kontiki_world::SimDisk;
+
+    use super::*;
+
+    #[test]
+    fn the_file_stays_after_the_last_fork_so_that_it_overwrites_an_earlier_copy() {
+        let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
+        let dir = Path::new("/member");
+        disk.create_dir_all(dir).unwrap();
+        let (file, _) = ForksFile::open(Arc::clone(&disk), dir).unwrap();
+        file.save(&[(GroupId(1), (NodeId(2), Index(3)))].into()).unwrap();
+        file.save(&Forks::new()).unwrap();
+        assert_eq!(disk.list(dir).unwrap(), [NAME]);
+        assert_eq!(ForksFile::open(disk, dir).unwrap().1, Forks::new());
     }
 }
