@@ -325,7 +325,8 @@ impl Host {
             let seed = site.environment.entropy.draw();
             let start =
                 GroupStart { group, configuration, incarnation: Some(incarnation), seed, force_new_cluster: false };
-            engine.add_group(start, Some(log), TenantMachine::recover(&slot, Arc::downgrade(&active)))?;
+            let machine = TenantMachine::recover(&slot, Arc::downgrade(&active), engine.log());
+            engine.add_group(start, Some(log), machine)?;
             if engine
                 .node(group)
                 .is_some_and(|node| is_from_before_force(node.configuration(), &site.identity, &former_members))

@@ -9,6 +9,8 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use kontiki_engine::{MachineError, Progress, StateMachine};
+use kontiki_log::Log;
+use kontiki_raft::GroupId;
 
 use super::{Condition, Open, Opening, TenantMachine};
 use crate::catalog::DIRECTORY;
@@ -52,10 +54,10 @@ impl TenantMachine {
         }
     }
 
-    /// A tenant as the last process has left it. Only a state without a note is opened.
-    pub(in crate::tenants) fn recover(slot: &Arc<Slot>, active: Weak<Active>) -> TenantMachine {
+    /// A tenant as the last process has left it. Only a state without a current note is opened.
+    pub(in crate::tenants) fn recover(slot: &Arc<Slot>, active: Weak<Active>, log: &Log) -> TenantMachine {
         let mut files = lock(&slot.files);
-        if let Some(note) = files.read_note() {
+        if let Some(note) = files.read_note().filter(|note| !note.may_be_outdated(log, GroupId(slot.id))) {
             return TenantMachine::dormant(slot, active, note);
         }
         // A replica that lacks its state has a log that begins too late, which the engine notices.
