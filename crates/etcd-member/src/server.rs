@@ -7,6 +7,7 @@ use kontiki_cli::process::{STOP_TIMEOUT, Signals, SystemError, THREADS_TIMEOUT, 
 use kontiki_cli::url::joined;
 use kontiki_cli::version;
 use kontiki_cli::{notify, panics};
+use kontiki_store::StopReason;
 
 use crate::config::ServerConfig;
 use crate::config::report::report;
@@ -34,6 +35,9 @@ enum ServerError {
     Start(#[from] MemberError),
     #[error("{0}")]
     Failed(String),
+    /// Its peers have refused its first start.
+    #[error(transparent)]
+    Refused(StopReason),
     #[error(transparent)]
     System(#[from] SystemError),
 }
@@ -68,10 +72,24 @@ fn start(words: &[String]) -> Result<(), ServerError> {
         tracing::warn!("{warning}");
     }
     let runtime = runtime()?;
-    let ended = runtime.block_on(serve(&mut config));
+    let is_first_start = !config.has_data();
+    let ended = runtime.block_on(serve(&mut config, is_first_start));
     // A thread may wait for a disk that does not respond. It must not keep the process running.
     runtime.shutdown_timeout(THREADS_TIMEOUT);
+    match &ended {
+        Err(ServerError::Refused(reason)) => undo_first_start(&config, Some(reason)),
+        // A member that has registered for discovery cannot register again, so it needs its identity.
+        Err(ServerError::Start(_)) if is_first_start && config.discovery.is_none() => undo_first_start(&config, None),
+        Ok(()) | Err(_) => {}
+    }
     ended
+}
+
+/// Leaves the data directory as empty as it was, so that the next start follows its flags.
+fn undo_first_start(config: &ServerConfig, reason: Option<&StopReason>) {
+    if let Err(error) = kontiki_store::undo_first_start(&config.data_dir, config.wal_dir.as_deref(), reason) {
+        tracing::warn!(%error, "could not remove the files that this failed start has created");
+    }
 }
 
 /// Finds the other members of a new cluster if the flags do not contain them. A member with data knows them already.
@@ -84,7 +102,7 @@ async fn discover(config: &mut ServerConfig) -> Result<(), ServerError> {
     Ok(config.found(&found)?)
 }
 
-async fn serve(config: &mut ServerConfig) -> Result<(), ServerError> {
+async fn serve(config: &mut ServerConfig, is_first_start: bool) -> Result<(), ServerError> {
     let mut signals = Signals::listen()?;
     let _ = kontiki_server::raise_open_files_limit(); // a failure is logged, and the member can run with the old limit
     let ports = Ports::open(config)?;
@@ -131,6 +149,11 @@ async fn serve(config: &mut ServerConfig) -> Result<(), ServerError> {
         }
     };
     if let Some(reason) = failure {
+        if let Some(refusal) = member.refusal().filter(|_| is_first_start) {
+            // A member that does not stop in time keeps its lock, and therefore its files.
+            let _ = tokio::time::timeout(STOP_TIMEOUT, member.stop()).await;
+            return Err(ServerError::Refused(refusal));
+        }
         // Nothing can be saved any more, and the member's threads may wait for the failed disk.
         std::mem::forget(member);
         return Err(ServerError::Failed(reason));

@@ -8,6 +8,8 @@ mod certificates;
 mod check_and_dump;
 mod command_line;
 mod compatibility;
+#[path = "../../../testing/copy.rs"]
+mod copy;
 mod corrupt_state;
 mod corruption;
 mod ctl;
@@ -38,6 +40,7 @@ mod man;
 mod peer_urls;
 mod places;
 mod prestop;
+mod refused_starts;
 mod released;
 mod released_items;
 #[cfg(target_os = "linux")]

@@ -63,7 +63,8 @@ pub enum StartError {
     #[error(
         "this member's write-ahead log is missing: {dir} shows that the member has participated in its cluster, but \
          {log} contains no log. Restore the log, or correct --wal-dir. The member cannot start without its log, \
-         because it could vote twice in the same term. If the log is lost, remove the member from the cluster and add \
+         because it could vote twice in the same term. If the log is lost, keep a copy of the data directory. If the \
+         other members have a quorum, remove the member from the cluster and add \
          it again with an empty data directory. If the cluster has no other member, restore a backup, or save the \
          member's last checkpoint with `kontiki snapshot save --data-dir` and restore that snapshot"
     )]
@@ -113,9 +114,10 @@ pub enum StopReason {
     },
     /// The cluster knows this member with another disk.
     #[error(
-        "member {member:x} has already been bootstrapped: the cluster knows it with another disk than the one that \
-         holds {dir}. A member that has lost what it promised must not take part under its old identity; put its \
-         former data directory back, or remove the member from the cluster, empty {dir} and add it anew"
+        "member {member:x} has already been bootstrapped: the cluster knows it with a different data directory than \
+         {dir}. A member that has lost its Raft log and voting record cannot safely rejoin under its old ID. Put its \
+         original data directory back. If that directory is lost, move {dir} aside unless it is empty, remove the \
+         member from the cluster, add it again, and start it with --initial-cluster-state existing"
     )]
     Bootstrapped {
         /// This member.

@@ -83,6 +83,8 @@ mod watch;
 
 pub use auth::{AuthOptions, TokenText, VERIFY_ONLY};
 pub use backups::BackupFigures;
+#[doc(hidden)]
+pub use data_dir::unused::undo_first_start;
 pub use data_dir::{HistoryId, member_id, prepare_directory};
 pub use entry::{GROUP, decode_entry};
 pub use environment::{Peers, Surroundings, Work};

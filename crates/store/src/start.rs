@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use kontiki_engine::{Engine, EngineError, Event, GroupStart, Inbox, Runtime, StateMachine, Timings};
 use kontiki_kv::{Kv, Options as KvOptions};
-use kontiki_log::{Finding, Log};
+use kontiki_log::{Contents, Finding, Log};
 use kontiki_raft::{Configuration, NodeId};
 use kontiki_transport::{Identity as PeerIdentity, Options as TransportOptions, Received, Tend, Transport};
 use kontiki_world::{DirectoryLock, Disk, RealDisk};
@@ -156,10 +156,12 @@ async fn join(options: &Options, dialing: &Dialing) -> Result<Option<Joined>, St
     if !exists(&paths.identity)? {
         return join::join(options, dialing, JOIN_TIMEOUT).await.map(Some);
     }
-    if exists(&paths.started)? || Identity::read(&RealDisk, &paths.identity)?.is_none_or(|found| found.joined) {
+    let disk: Arc<dyn Disk> = Arc::new(RealDisk);
+    let logged = tokio::task::spawn_blocking(move || data_dir::unused::logged(&disk, &paths)).await;
+    if logged.unwrap_or(Contents::Entries) == Contents::Entries {
         return Ok(None);
     }
-    // An earlier start was meant to found a cluster and has not succeeded. Perhaps the state was "new" by mistake.
+    // No earlier start has received data. Perhaps the state was "new" by mistake, or the member was added again since.
     Ok(join::join(options, dialing, CORRECTION_TIMEOUT).await.ok())
 }
 

@@ -7,7 +7,7 @@ use kontiki_cli::url::Url;
 use kontiki_etcd_recovery::service::BackupService;
 use kontiki_server::{Feature, IdentityOptions, Limits, Listener, ServerOptions, TenantOptions, Traces};
 use kontiki_store::{
-    AuthOptions, InitialMember, MembershipOptions, Options, PeerListener, StartError, Store, Tuning, Upkeep,
+    AuthOptions, InitialMember, MembershipOptions, Options, PeerListener, StartError, StopReason, Store, Tuning, Upkeep,
 };
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
@@ -43,7 +43,11 @@ impl Member {
     /// Opens the data and starts the server. A leader may not be known yet.
     pub async fn start(config: &ServerConfig, ports: Ports) -> Result<Member, MemberError> {
         let traces = config.traces.as_ref().map(Collected::start).transpose()?.map(Arc::new);
-        let Ports { client, http, metrics, peer, peer_failure, connector } = ports;
+        let Ports { client, http, metrics, peer, mut peer_failure, connector } = ports;
+        // The flags of a new member say whether it has peers, so it is refused before it contacts them.
+        if let Some(error) = peer_failure.take_if(|_| !config.has_data() && config.initial_cluster.len() > 1) {
+            return Err(error.into());
+        }
         let options = Options { peer_connector: connector, ..store_options(config, peer) };
         let store = Store::start_from(options, config.local_address).await?;
         if let Some(error) = peer_failure {
@@ -109,6 +113,13 @@ impl Member {
             reason = reason(self.store.failed()) => reason,
             reason = reason(self.door_failed.clone()) => reason,
         }
+    }
+
+    /// Why the peers have refused this member, if they did so before it ever served clients.
+    pub fn refusal(&self) -> Option<StopReason> {
+        let has_served = *self.store.caught_up().borrow();
+        let reason = self.store.failed().borrow().clone();
+        reason.filter(|reason| !has_served && !matches!(reason, StopReason::Engine(_)))
     }
 
     /// Stops the member cleanly: completes running calls, hands over the leadership, and saves the state.

@@ -12,6 +12,7 @@ mod last_changes;
 mod lifecycle;
 mod memory;
 mod monitoring;
+mod moves;
 mod quota;
 mod reassignment;
 mod recovery;

@@ -161,7 +161,8 @@ async fn a_corrupt_tenant_directory_is_rebuilt_and_a_lost_tenant_is_not_served_e
     let value = b"kept";
     let has_value = |bytes: Vec<u8>| bytes.windows(value.len()).any(|window| window == value);
     until("a checkpoint", || {
-        shop.join("dormant").exists() && has_value(std::fs::read(shop.join("state.redb")).unwrap())
+        shop.join("dormant").metadata().is_ok_and(|note| note.len() > 0)
+            && has_value(std::fs::read(shop.join("state.redb")).unwrap())
     });
     site.cluster.kill(0);
     corrupt(&copy);

@@ -10,6 +10,7 @@ mod prepare;
 mod state_file;
 #[cfg(test)]
 mod tests;
+pub mod unused;
 
 pub use content::{check, etcds_file};
 pub use identity::{FirstMember, Identity, added_id, log_identity, member_id, read_text, replace_text};

@@ -117,14 +117,16 @@ const FETCH: &str = "start the member while a majority of the other members is r
 const FETCH_TENANT: &str = "start the member while a majority of the other members is running. The member fetches this \
     tenant's data from its peers. If the cluster has no other member, restore the tenant with `kontiki tenant restore \
     --replace --latest`";
-const REPLACE: &str = "do not start this member. Either restore its data directory from a backup of the same member, \
-    or remove the member from the cluster and add it again with an empty data directory (`etcdctl member remove`, then \
-    `etcdctl member add`). If the remaining members have lost quorum, restore a snapshot on all members with `kontiki \
+const OBSOLETE: &str = "no action is needed: the member removes the obsolete segments at the next startup";
+const REPLACE: &str = "do not start this member, and keep its data directory, which may hold the only copy of the data. \
+    If the other members have a quorum, move the directory aside, remove the member from the cluster and add it again \
+    (`etcdctl member remove`, then `etcdctl member add`). Otherwise, restore a snapshot on all members with `kontiki \
     snapshot restore`";
 const LOG_GONE: &str = "if the write-ahead log is in a separate directory, specify that directory with --wal-dir. If \
-    the log is lost, do not start this member, because it could vote twice in the same term: remove it from the \
-    cluster and add it again with an empty data directory (`etcdctl member remove`, then `etcdctl member add`). If the \
-    remaining members have lost quorum, restore a snapshot on all members with `kontiki snapshot restore`";
+    the log is lost, do not start this member, because it could vote twice in the same term. If the other members have \
+    a quorum, move its data directory aside, remove it from the cluster and add it again (`etcdctl member remove`, then \
+    `etcdctl member add`). Otherwise, keep the directory and restore a snapshot on all members with `kontiki snapshot \
+    restore`";
 const DISK: &str = "check the disk before you start the member again; the system log may have details";
 const UPGRADE: &str = "use the version of Kontiki that wrote the file";
 const RIGHT_DIR: &str = "put this member's own write-ahead log in that directory, or correct --wal-dir";
@@ -297,6 +299,7 @@ fn take_log(member: &StoppedMember, identity: Option<&Identity>, inspection: Ins
     for finding in &inspection.findings {
         let (severity, advice) = match finding {
             LogFinding::Cut { .. } => (Severity::Note, NOTHING),
+            LogFinding::Needless { .. } if finding.is_left_by_copy() => (Severity::Note, OBSOLETE),
             LogFinding::Lost { needed: false, .. } | LogFinding::Needless { .. } => (Severity::Repairable, WATCH),
             LogFinding::Lost { needed: true, .. } | LogFinding::Short { .. } => (Severity::Repairable, FETCH),
             LogFinding::Restored { .. } | LogFinding::Ledger { .. } => (Severity::Repairable, START),

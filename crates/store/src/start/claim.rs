@@ -10,14 +10,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_engine::{Payload, decode_payload};
-use kontiki_kv::{Kv, Options as KvOptions};
-use kontiki_log::{Log, Options as LogOptions};
+use kontiki_log::{Contents, Log};
 use kontiki_raft::{Incarnation, Index, SnapshotMeta};
 use kontiki_world::{DirectoryLock, Disk, Entropy, OpenMode};
 
 use super::join::Joined;
 use crate::data_dir::{
-    FOREIGN_STATE, FOREIGN_STATE_ADVICE, Identity, Paths, StateDir, is_foreign_state, log_identity, refuse_unfinished,
+    FOREIGN_STATE, FOREIGN_STATE_ADVICE, Identity, Paths, is_foreign_state, refuse_unfinished, unused,
 };
 use crate::entry::GROUP;
 use crate::error::{StartError, StoreError};
@@ -57,13 +56,16 @@ pub(crate) fn identify(
     entropy: &dyn Entropy,
 ) -> Result<Identity, StartError> {
     if let Some(found) = Identity::read(&**disk, &paths.identity)? {
-        let corrected = match joined {
-            Some(joined) => !joined.founds() && !found.joined,
-            None => options.new_cluster && !found.is_made_by(options),
+        let dispensable = match joined {
+            // The cluster has removed the former ID and never uses it again, so its votes cannot be cast a second time.
+            Some(joined) if joined.replaces(&found) => Some(Contents::Votes),
+            Some(joined) => joined.differs_from(&found).then_some(Contents::Nothing),
+            None => (options.new_cluster && !found.is_made_by(options)).then_some(Contents::Nothing),
         };
-        if !corrected || !is_blank(disk, paths, &found, lock) {
+        if !dispensable.is_some_and(|dispensable| unused::has_at_most(disk, paths, lock, dispensable)) {
             return Ok(found);
         }
+        let identity = first(disk, options, joined, entropy)?;
         tracing::warn!(
             dir = %options.data_dir.display(),
             former_cluster = format_args!("{:x}", found.cluster_id),
@@ -71,6 +73,9 @@ pub(crate) fn identify(
             "this member was previously started with different flags but never joined a cluster; assigning a new \
              identity to the data directory"
         );
+        unused::remove(&**disk, paths)?;
+        identity.write(&**disk, &paths.identity)?;
+        return Ok(identity);
     }
     let identity = first(disk, options, joined, entropy)?;
     identity.write(&**disk, &paths.identity)?;
@@ -83,28 +88,6 @@ pub(crate) fn rename(disk: &Arc<dyn Disk>, paths: &Paths, identity: &Identity) {
     if let Err(error) = identity.write(&**disk, &paths.identity) {
         tracing::warn!(%error, "could not save this member's new name");
     }
-}
-
-/// True if nothing durable was ever done with this identity.
-fn is_blank(disk: &Arc<dyn Disk>, paths: &Paths, found: &Identity, lock: &Arc<DirectoryLock>) -> bool {
-    let no_marker = disk.exists(&paths.started).is_ok_and(|exists| !exists);
-    let no_log = || match disk.exists(&paths.log) {
-        Ok(true) => Log::open(disk.clone(), &paths.log, log_identity(found), LogOptions::default())
-            .is_ok_and(|(_, groups)| groups.is_empty()),
-        Ok(false) => true,
-        Err(_) => false,
-    };
-    let no_checkpoint = || {
-        let Ok(state) = StateDir::open(disk.clone(), &paths.state, lock.clone()) else { return false };
-        match disk.exists(&state.current()) {
-            Ok(true) => state
-                .open_current()
-                .is_ok_and(|file| Kv::open(file, KvOptions::default()).is_ok_and(|kv| kv.applied().0 == 0)),
-            Ok(false) => true,
-            Err(_) => false,
-        }
-    };
-    no_marker && no_log() && no_checkpoint()
 }
 
 /// Checks that a member that has taken part in its cluster has its log. Returns the marker if it does not exist yet.

@@ -117,8 +117,8 @@ pub(super) fn warn_of_force(identity: &Identity) {
     tracing::warn!(
         member,
         former_members = others.join(","),
-        "NEVER start a former member with its old data directory, because that would cause a split brain; empty the \
-         former members' data directories first, then add them as new members"
+        "NEVER start a former member with its old data directory, because that would cause a split brain; move the \
+         former members' data directories aside, then add them as new members"
     );
     tracing::warn!(member, "remove --force-new-cluster before the next start");
 }

@@ -33,9 +33,15 @@ pub(crate) struct Joined {
 }
 
 impl Joined {
-    /// True if this is one of the cluster's first members. It starts as such, and not as one that was added.
-    pub fn founds(&self) -> bool {
-        self.founds
+    /// True if the cluster expects another member than the one that an earlier start has recorded.
+    pub fn differs_from(&self, found: &Identity) -> bool {
+        self.cluster_id != found.cluster_id || self.member_id != found.member_id
+    }
+
+    /// True if this member was added to the cluster of `found`, and `found` is no longer a member of it.
+    pub fn replaces(&self, found: &Identity) -> bool {
+        let is_listed = self.members.iter().any(|member| member.id == found.member_id);
+        !self.founds && self.cluster_id == found.cluster_id && !is_listed
     }
 
     /// The identity of this member with this disk.

@@ -35,7 +35,7 @@ fn a_member_that_was_added_recognizes_itself_by_its_urls() {
     let told = told(vec![listed(9, "", "m2"), listed(4, "m1", "m1")]);
     let options = flags(&["m1", "m2"]);
     let joined = place(&told, &options).unwrap();
-    assert!(!joined.founds());
+    assert!(!joined.founds);
     let identity = joined.identity(&options, Incarnation(5));
     assert_eq!((identity.cluster_id, identity.member_id, identity.joined), (0xc1, 9, true));
     assert_eq!((identity.name.as_str(), identity.token.as_str(), identity.incarnation), ("m2", "test", Incarnation(5)));
@@ -77,7 +77,7 @@ fn a_founder_that_starts_late_needs_the_flags_of_the_others() {
         place(&ReceivedList { cluster_id, applied: 1, members: vec![member] }, &options)
     };
     let joined = late(made.cluster_id, made.member_id).unwrap();
-    assert!(joined.founds());
+    assert!(joined.founds);
     let identity = joined.identity(&options, Incarnation(1));
     assert_eq!(identity, made, "as if it had started with the others");
     for (cluster_id, id) in [(made.cluster_id + 1, made.member_id), (made.cluster_id, 7)] {
