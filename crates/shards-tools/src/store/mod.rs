@@ -48,8 +48,8 @@ const CANNOT_ENFORCE: &str = "this cluster has access control enabled, but this 
     Start it with --trusted-ca-file and a --cert-file that has a common name, and without --allow-plaintext. To \
     disable access control instead, first run `kontiki ranges access off`";
 
-const AFTER_PANIC: &str = "All acknowledged writes are on disk: restart the store. If the error recurs, replace the \
-    store with a new one that has an empty data directory, and report this message as a bug";
+const AFTER_PANIC: &str = "All acknowledged writes are on disk: restart the store. If the error recurs, keep its data \
+    directory, replace the store if other stores have replicas of its ranges, and report this message as a bug";
 
 /// Runs a store until a signal or a failure ends it.
 pub fn run(line: &StoreLine) -> ExitCode {

@@ -77,6 +77,21 @@ impl Directory {
         self.lock.watch(needed, problem).map_err(io("start a thread to monitor", &self.path))
     }
 
+    /// Empties a directory that was empty when this process opened it, and whose store has never run. With its identity,
+    /// the next start would ignore `--join` and bootstrap a cluster of its own.
+    pub fn undo_bootstrap(&self) -> Result<(), NodeError> {
+        let is_own = |name: &str| DATA.contains(&name) || [TABLES, "state.new", "reserve"].contains(&name);
+        for name in names(&self.path)?.iter().filter(|name| is_own(name)) {
+            let path = self.path.join(name);
+            let removed = if path.is_dir() { self.disk.clear_dir(&path) } else { self.disk.remove(&path) };
+            removed.map_err(io("remove", &path))?;
+        }
+        // Files without an identity are refused, so the identity goes last.
+        self.disk.sync_dir(&self.path).map_err(io("sync", &self.path))?;
+        let identity = self.path.join(IDENTITY);
+        self.disk.remove(&identity).and_then(|()| self.disk.sync_dir(&self.path)).map_err(io("remove", &identity))
+    }
+
     /// Replaces the identity, atomically and durably.
     pub fn save(&self, identity: &Identity) -> Result<(), NodeError> {
         replace(&*self.disk, &self.path, &identity.encode()).map_err(io("write", &self.path.join(IDENTITY)))

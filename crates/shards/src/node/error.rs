@@ -9,7 +9,8 @@ use crate::api::StoreId;
 
 /// What to do about a store whose data is lost.
 pub(super) const REPLACE: &str = "run `kontiki ranges drain` for this store, and start a new store with an empty data \
-    directory and --join. Do not restore an older copy of the directory";
+    directory and --join. Keep the old directory until the cluster is healthy, because it may hold the only copy of some \
+    ranges. If there is no other store, restore a backup instead. Do not restore an older copy of the directory";
 
 /// Why a store does not start, or why it stops by itself. The text says what is wrong, where, and what to do.
 #[derive(Debug, thiserror::Error)]

@@ -235,11 +235,20 @@ async fn refuse_twin(store: &Store, url: &str, tls: Option<&PeerTls>, dir: &Path
 
 /// Opens the data. The identity is saved before there is any, and again before the store sends its first message.
 fn open(directory: &Directory, identity: &mut Identity, setup: Setup, how: Opening) -> Result<Opened, NodeError> {
+    // Nobody else knows of a cluster that this start bootstraps, whereas a store that has joined must keep its ID.
+    let bootstraps = identity.founder && Directory::is_new(directory.path());
     if !identity.has_data {
         directory.save(identity)?;
     }
     warn_of_long_pause(directory.path());
-    let opened = Store::open_with(setup, how).map_err(|error| NodeError::Storage(error.reason))?;
+    let opened = Store::open_with(setup, how);
+    if opened.is_err()
+        && bootstraps
+        && let Err(error) = directory.undo_bootstrap()
+    {
+        tracing::warn!(%error, "could not remove the files that this failed start has created");
+    }
+    let opened = opened.map_err(|error| NodeError::Storage(error.reason))?;
     if !identity.has_tables {
         (identity.has_data, identity.has_tables) = (true, true);
         directory.save(identity)?;

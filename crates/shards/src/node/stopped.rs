@@ -30,9 +30,10 @@ const START: &str = "start the store: it will repair this data from a second cop
     needed. Monitor the disk, because the corruption may indicate that it is failing";
 const FETCH: &str = "start the store while the other stores are running, so that it can fetch the missing data from \
     them. If it holds the only replica, restore a backup with `kontiki ranges backups restore`. Monitor the disk";
-const REPLACE: &str = "do not start this store. Start a replacement with an empty data directory, --join and \
-    --replace; it fetches the ranges from the other stores. If the other stores do not form a quorum, run `kontiki \
-    ranges recover`";
+const OBSOLETE: &str = "no action is needed: the store removes the obsolete segments at the next start";
+const REPLACE: &str = "do not start this store, and keep its data directory. Start a replacement with an empty data \
+    directory, --join and --replace; it fetches the ranges from the other stores. If the other stores do not form a \
+    quorum, run `kontiki ranges recover`. If there is no other store, restore a backup";
 
 /// How bad a finding is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -128,6 +129,7 @@ impl StoppedStore {
         };
         report.findings.extend(log.findings.iter().map(|finding| match finding {
             Finding::Cut { .. } => (Severity::Note, finding.to_string(), NOTHING),
+            Finding::Needless { .. } if finding.is_left_by_copy() => (Severity::Note, finding.to_string(), OBSOLETE),
             Finding::Lost { needed: true, .. } | Finding::Short { .. } => {
                 (Severity::Repairable, finding.to_string(), FETCH)
             }

@@ -125,3 +125,26 @@ async fn a_removed_store_ends_and_does_not_start_again() {
     assert!(matches!(cluster.restart(store).await, Err(NodeError::Removed { .. })));
     client.raw(Space::Plain).put("the others", "go on").await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_store_whose_bootstrap_has_failed_can_join_a_cluster() {
+    let dir = tempfile::tempdir().unwrap();
+    let new = dir.path().join("new");
+    let mut alone = options(&new, None);
+    alone.listen_before_founding = Duration::from_secs(1);
+    let mut starting = Box::pin(Node::start(alone));
+    // The start locks the empty directory, and gets no further until it is polled again.
+    assert!(futures_util::FutureExt::now_or_never(&mut starting).is_none());
+    let locking = async {
+        while !new.join("LOCK").exists() {
+            sleep(Duration::from_millis(5)).await;
+        }
+    };
+    timeout(TIMEOUT, locking).await.unwrap();
+    std::fs::write(new.join("tables"), "not a directory").unwrap();
+    assert!(matches!(starting.await, Err(NodeError::Storage(_))));
+
+    let (cluster, _) = cluster(dir.path(), 1).await;
+    let node = timeout(TIMEOUT, Node::start(options(&new, Some(cluster.service())))).await.unwrap().unwrap();
+    assert_eq!(node.store().id(), StoreId(2));
+}

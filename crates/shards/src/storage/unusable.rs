@@ -4,7 +4,9 @@ use kontiki_log::{Identity, LogError};
 use kontiki_lsm::Error;
 
 /// What to do about a store whose own rows are lost.
-pub const REPLACE: &str = "drain and remove this store, and start a new store with an empty data directory and --join";
+pub const REPLACE: &str = "keep the data directory, which may hold the only copy of some ranges. If other stores have \
+    replicas, drain and remove this store, and start a new store with an empty data directory and --join. If they do \
+    not, restore a backup";
 
 /// Why a store cannot use its data.
 #[derive(Debug, thiserror::Error)]

@@ -18,7 +18,7 @@ use crate::record::{Bounds, FIRST_INCARNATION, Record, Usage, first_members};
 use crate::replica::Replica;
 use crate::serve::core::Core;
 use crate::shared::StoreContext;
-use crate::storage::{Layout, Storage, Unusable};
+use crate::storage::{Layout, REPLACE, Storage, Unusable};
 use crate::store::{Opened, Setup, Store, recovery};
 use crate::{foreign_stores, upkeep};
 
@@ -94,9 +94,7 @@ impl Store {
 }
 
 fn lost(what: &str) -> Unusable {
-    let advice = "put the missing data back, or drain and remove this store and start a new store with an empty data \
-        directory and --join";
-    Unusable { reason: format!("{what}: {advice}"), damaged: true }
+    Unusable { reason: format!("{what}: put the missing data back. If it is lost, {REPLACE}"), damaged: true }
 }
 
 /// Writes the first states of placement and of the first range. This store is their only member.

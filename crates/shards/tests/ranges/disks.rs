@@ -9,6 +9,7 @@ use bytes::Bytes;
 use kontiki_shards::{Error, Settings, Span, StoreId, Warning};
 use kontiki_world::Random;
 
+use crate::copy::{copy_over, finish_move};
 use crate::support::{Cluster, key, settings, until};
 
 const KEYS: u32 = 300;
@@ -152,4 +153,31 @@ async fn tables_that_are_deleted_under_a_running_store_are_written_again() {
     cluster.stores.stop(StoreId(1)).await;
     cluster.stores.restart(StoreId(1)).await.unwrap();
     assert_eq!(cluster.raw.scan(Span::default(), u32::MAX).await.unwrap().len(), KEYS as usize);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_store_that_was_copied_in_two_passes_has_exactly_its_last_keys() {
+    let mut settings = Settings { memory_bytes: 64 << 10, ..settings() };
+    settings.engine.trailing_entries = 0;
+    let mut cluster = Cluster::start(1, settings).await;
+    cluster.fill(0..KEYS).await;
+    let original = cluster.dir.path().join("store1");
+    let copy = cluster.dir.path().join("copy");
+    copy_over(&original, &copy);
+    cluster.raw.delete_span(Span::new(key(0), key(KEYS))).await.unwrap();
+    let has_segment = |number| original.join("log").join(kontiki_log::segment_name(number)).exists();
+    until("the log has dropped the copied segment and the next one", async || {
+        cluster.raw.put(key(0), vec![7; 200_000]).await.unwrap();
+        !has_segment(1) && !has_segment(2)
+    })
+    .await;
+    cluster.fill(0..10).await;
+    cluster.stores.stop(StoreId(1)).await;
+    finish_move(&original, &copy);
+    let copied_tables = tables(&cluster, StoreId(1));
+
+    cluster.stores.restart(StoreId(1)).await.unwrap();
+    cluster.assert_has(0..10).await;
+    assert!(!has_segment(1) && !is_damaged(&cluster, StoreId(1)));
+    until("stale tables are removed", async || copied_tables.iter().any(|(path, _)| !path.exists())).await;
 }

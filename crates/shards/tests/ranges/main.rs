@@ -1,6 +1,8 @@
 //! Stores in this process, with real files and connections: their ranges split, merge and move, and keep their keys.
 #![allow(clippy::unwrap_used)]
 
+#[path = "../../../../testing/copy.rs"]
+mod copy;
 mod destruction;
 mod disks;
 mod placement;
