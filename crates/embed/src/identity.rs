@@ -45,7 +45,7 @@ impl Identity {
         let unusable = |what: &dyn std::fmt::Display| {
             StartError::Storage(format!(
                 "{} {what}: this file identifies the member that owns the data; restore the file from a backup, or \
-                 remove this member from its groups and add a new member with an empty data directory",
+                 keep the directory and, if the other members have a quorum, replace this member with a new one",
                 path.display()
             ))
         };

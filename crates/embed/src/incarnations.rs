@@ -32,8 +32,8 @@ impl Incarnations {
         };
         let returned = read().map_err(|problem| {
             StartError::Storage(format!(
-                "{} {problem}: restore the file from a backup, or remove this member from its groups and add a new \
-                 member with an empty data directory",
+                "{} {problem}: restore the file from a backup, or keep the directory and, if the other members have \
+                 a quorum, replace this member with a new one",
                 path.display()
             ))
         })?;

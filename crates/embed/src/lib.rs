@@ -277,6 +277,7 @@ mod tls;
 mod transport;
 #[cfg(feature = "serde")]
 mod typed;
+mod unused;
 mod waiting;
 mod watch;
 mod workers;

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kontiki_engine::MachineError;
-use kontiki_raft::GroupId;
+use kontiki_raft::{GroupId, Index};
 use kontiki_world::{Disk, remedy};
 
 use crate::checked::{Problem, Reader};
@@ -136,13 +136,30 @@ impl States {
         }
     }
 
+    /// Removes a group's own file if the bundle has a newer checkpoint, and the log, which is compacted up to `compacted`,
+    /// cannot continue from the file. An earlier copy of the data directory leaves such a file. A durable state machine
+    /// would otherwise give up its data to load it.
+    pub fn remove_superseded(&self, group: GroupId, stored: &mut Stored, compacted: Index) -> Result<(), MachineError> {
+        let index = |found: Found| Some(found?.ok()?.head.meta.position.index);
+        if stored.has_file
+            && let Some(bundled) = index(self.open_bundled(group, Ok(stored.bundled.clone())))
+            && let Some(own) = index(self.open_file(group))
+            && own < compacted
+            && own <= bundled
+        {
+            self.remove_file(group, &self.path(group))?;
+            stored.has_file = false;
+        }
+        Ok(())
+    }
+
     /// Opens the newest checkpoint that [`States::list`] has found.
     pub fn open_stored(&self, group: GroupId, stored: Stored) -> Result<Option<Checkpoint>, Unusable> {
         newer(stored.has_file.then(|| self.open_file(group)).flatten(), self.open_bundled(group, Ok(stored.bundled)))
     }
 
     /// Opens the newest checkpoint of a group. It must be at least as new as `expected`.
-    pub fn open(&self, group: GroupId, expected: kontiki_raft::Index) -> Result<Checkpoint, Unusable> {
+    pub fn open(&self, group: GroupId, expected: Index) -> Result<Checkpoint, Unusable> {
         // The file comes first: it is removed only after the bundle has a newer checkpoint.
         let file = self.open_file(group);
         let image = bundle::read(&*self.disk, &self.bundle_path(group)).map(|mut images| images.remove(&group));

@@ -21,6 +21,7 @@ use crate::forced::groups_to_force;
 use crate::identity::Identity;
 use crate::incarnations::Incarnations;
 use crate::states::{States, Stored};
+use crate::unused;
 use crate::workers::Workers;
 
 /// Where the data is, and from where time and chance come.
@@ -165,7 +166,12 @@ fn add_groups<M: BatchMachine>(
         }
         let configuration =
             common.share(Configuration::of(identity.founders(group).unwrap_or_default().iter().copied()));
-        let found = common.find_state(group, stored.remove(&group).unwrap_or_default())?;
+        let mut checkpoints = stored.remove(&group).unwrap_or_default();
+        if let Some(log) = recovered.get(&group) {
+            let removed = common.states.remove_superseded(group, &mut checkpoints, log.compacted.index);
+            removed.map_err(|error| StartError::Storage(error.to_string()))?;
+        }
+        let found = common.find_state(group, checkpoints)?;
         parents.extend(Some(found.state.children()).filter(|all| !all.is_empty()).map(|all| (group, all.to_vec())));
         opened.push((group, Adapter::open(common, group, Arc::clone(&configuration), found), configuration));
     }
@@ -215,12 +221,24 @@ fn delete_leftovers<M: BatchMachine>(
 fn identify(plan: &Plan, environment: &Environment) -> Result<Identity, StartError> {
     let Environment { disk, dir, entropy, .. } = environment;
     let path = dir.join("identity");
-    let found = Identity::read(&**disk, &path)?;
+    let mut found = Identity::read(&**disk, &path)?;
+    let joins = plan.founders.is_empty() && !plan.groups.is_empty() && !plan.force_new_cluster;
+    if let Some(former) = &found
+        && joins
+        && unused::is_replaceable(disk, dir, former, plan.cluster, plan.member)
+    {
+        tracing::warn!(
+            former = former.member.0,
+            "the data directory's former member never received data; replacing it"
+        );
+        unused::remove(&**disk, dir).map_err(io("empty", dir.display()))?;
+        found = None;
+    }
     let is_new = found.is_none();
     if is_new && disk.exists(&dir.join("log")).map_err(io("look for", dir.display()))? {
         return Err(StartError::Storage(format!(
-            "{} is missing, although the directory contains a log: restore the file from a backup, or remove this \
-             member from its groups and add a new member with an empty data directory",
+            "{} is missing, although the directory contains a log: restore the file from a backup, or keep the \
+             directory and, if the other members have a quorum, replace this member with a new one",
             path.display()
         )));
     }

@@ -9,6 +9,7 @@ use kontiki_embed::{
 };
 use serde::{Deserialize, Serialize};
 
+use crate::copy::{copy_over, finish_move};
 use crate::support::{GROUP, Sum, add, quick, soon};
 
 /// A [`Sum`] in one file.
@@ -140,4 +141,33 @@ async fn mistakes_of_the_state_machine_show_at_once() {
     let node = Node::builder(NodeId(1)).data_dir(dir.path()).open(forgetful).await.unwrap();
     assert_eq!(node.group(GROUP).propose(5u64.to_le_bytes()).await, Err(Error::Unknown));
     assert!(soon(node.stopped()).await.contains("store Applied::records"));
+}
+
+#[tokio::test]
+async fn a_snapshot_from_the_first_pass_of_a_copy_does_not_replace_the_state() {
+    let place = tempfile::tempdir().unwrap();
+    let original = place.path().join("original");
+    let copy = place.path().join("copy");
+    let node = start(&original).await.unwrap();
+    let group = node.group(GROUP);
+    group.propose(5u64.to_le_bytes()).await.unwrap();
+    copy_over(&original, &copy);
+    // A snapshot from another member has the format of an export, and stays in this file until the next checkpoint.
+    std::fs::create_dir_all(copy.join("states/01")).unwrap();
+    group.export(copy.join("states/01/1")).await.unwrap();
+    // The log keeps fewer entries than these.
+    for _ in 0..60 {
+        let mut proposals = tokio::task::JoinSet::new();
+        for group in (0..200).map(|_| node.group(GROUP)) {
+            proposals.spawn(async move { group.propose(1u64.to_le_bytes()).await.unwrap() });
+        }
+        proposals.join_all().await;
+    }
+    group.checkpoint().await.unwrap();
+    group.propose(1u64.to_le_bytes()).await.unwrap();
+    node.shutdown().await;
+    finish_move(&original, &copy);
+
+    let node = start(&original).await.unwrap();
+    assert_eq!(state(&node).await, (12_006, 0));
 }

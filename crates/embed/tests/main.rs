@@ -4,12 +4,15 @@
 #[path = "../../kontiki/tests/guarantees/authority.rs"]
 mod authority;
 mod cluster;
+#[path = "../../../testing/copy.rs"]
+mod copy;
 mod durable;
 mod examples;
 mod failures;
 mod groups;
 mod one_node;
 mod operating;
+mod refused_starts;
 mod sessions;
 mod split_brain;
 mod sqlite;

@@ -30,6 +30,7 @@ use crate::place::Place;
 use crate::states::Checkpoint;
 use crate::storage::{self, Opened};
 use crate::transport::{self, Deliver};
+use crate::unused::undo_on_failure;
 use crate::workers::{Threads, Workers};
 
 const FILES_GONE: &str = "the data directory was deleted or moved while this node was running, so the node will not \
@@ -72,6 +73,8 @@ impl<M: BatchMachine> Builder<M> {
         let (clock, listen) = (Arc::clone(&environment.clock), self.listen.clone());
         let needed = vec![environment.dir.join("identity"), environment.dir.join("log")];
         let (tls, peers, imports) = (self.tls.clone(), self.peers.clone(), self.imports.clone());
+        let disk = Arc::clone(&environment.disk);
+        let dir = environment.dir.clone();
         let open = move || {
             let tls = tls.map(|tls| tls.read()).transpose()?;
             let exports = imports.into_iter().map(|(group, path)| Ok((group, export::open(group, path)?)));
@@ -88,6 +91,7 @@ impl<M: BatchMachine> Builder<M> {
             let imported = imported.collect::<Result<Vec<_>, _>>()?;
             Ok((machines, opened, imported, Port { listener, tls, addresses }))
         };
+        let open = move || undo_on_failure(&disk, &dir, open);
         let (machines, Opened { mut engine, common, lock }, imported, port) = on_thread(self.member, open).await?;
         let files = lock.watch(needed, FILES_GONE).map_err(io("start a thread for", self.member))?;
         let context = NodeContext::new(common, engine.orders(), Arc::clone(&clock), self.settings);
