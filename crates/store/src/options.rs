@@ -112,13 +112,14 @@ pub struct Upkeep {
     pub auto_compaction: Option<AutoCompaction>,
     /// True if a member lowers its own alarm NOSPACE once there is enough space again. etcd never does this.
     pub clears_no_space: bool,
-    /// The smallest error of a lease's time after a change of leader that is worth an entry in the log.
+    /// The smallest error of a lease's time after a change of leader that is worth an entry in the log. This does not
+    /// apply to leases that have not been renewed since the last change of leader.
     pub lease_error: Duration,
 }
 
 impl Default for Upkeep {
     fn default() -> Upkeep {
-        Upkeep { auto_compaction: None, clears_no_space: false, lease_error: Duration::from_secs(60) }
+        Upkeep { auto_compaction: None, clears_no_space: false, lease_error: Duration::from_secs(2) }
     }
 }
 

@@ -32,8 +32,9 @@ const COMPACTED: &str = "compacted revisions are removed incrementally in the ba
 pub const COMPARED: &str = "corruption checks are always on: all data is checksummed, and members compare their data \
                             every five seconds";
 /// Why checkpoints of leases need no settings.
-pub const LEASES: &str = "lease checkpointing is always on: a lease's remaining TTL is preserved to within about half \
-                          of its TTL or 5 minutes";
+pub const LEASES: &str = "lease checkpointing is always on: the first leader change after a renewal extends a lease \
+                          by at most about half of its TTL (2 seconds to 5 minutes), and later leaders continue the \
+                          countdown";
 const HEARTBEATS: &str = "an unresponsive member is detected by its missed heartbeats";
 
 /// The groups of `--help-all` after those of `--help`.

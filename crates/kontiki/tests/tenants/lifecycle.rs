@@ -303,3 +303,19 @@ async fn a_member_that_is_removed_and_one_that_joins_change_all_tenants() {
     site.flags = vec![format!("--endpoints={}", site.cluster.client_url(0))];
     site.refuses("ctl --tenant a put key alone", "");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restarts_do_not_keep_an_abandoned_lease_of_a_tenant_alive() {
+    let mut site = Site::start(1, &[]).await;
+    site.told("tenant create shop");
+    site.told("ctl --tenant shop lease grant 6");
+    for _ in 0..8 {
+        site.cluster.kill(0);
+        site.cluster.start_all().await;
+        if site.told("ctl --tenant shop lease list") == "found 0 leases\n" {
+            return;
+        }
+        tokio::time::sleep(Duration::from_millis(2_500)).await;
+    }
+    panic!("a lease of 6 s has outlived leaders that served for 17 s");
+}

@@ -33,8 +33,7 @@ pub(super) const DATA_DIR: &str = "/kontiki";
 const MEMBERS_MAX: u64 = 16;
 /// Maximum size of a request: 1.5 MiB, as in etcd by default.
 const REQUEST_BYTES_MAX: usize = 3 << 19;
-/// Leaders report the remaining time of leases that are longer than this. With etcd's minutes, a run would never show
-/// it.
+/// Leaders report the remaining time of leases that are longer than this. It is the store's default.
 pub(crate) const LEASE_ERROR: Duration = Duration::from_secs(2);
 /// Time between progress notifications for watches. With etcd's ten minutes, a run would rarely show one.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);

@@ -2,10 +2,12 @@
 //!
 //! A new leader gives each lease the remaining time that is [recorded](Due::recorded) in the state, or its full time if
 //! nothing is recorded. It counts from its election and adds one election timeout. So after a change of leader a lease
-//! may last longer, but it never ends too early.
+//! may last longer, but it never ends too early. `countdown.rs` keeps repeated changes from extending it forever.
 //!
 //! One map contains the current times. A second collection says when to look at each lease again. That may be too early
 //! but never too late, so a renewal changes only the map, and the next look corrects the second collection.
+
+mod countdown;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,6 +15,7 @@ use std::time::Duration;
 use kontiki_kv::LeaseRow;
 use kontiki_raft::planted::planted;
 
+use self::countdown::Countdown;
 use super::answer::LeaseAnswer;
 use super::pace::{
     LOOKS_PER_TURN, RECORDS_PER_TURN, REVOKE_AGAIN, REVOKES_IN_FLIGHT, REVOKES_PER_TURN, ROWS_PER_TURN, WITHDRAW_AGAIN,
@@ -44,6 +47,8 @@ struct Running {
     look: u32,
     /// The remaining seconds that are recorded in the state.
     recorded: u32,
+    /// True if the lease was granted under an earlier leader, and this one has received no renewal for it.
+    inherited: bool,
 }
 
 /// A record that is being withdrawn. Renewals wait for this.
@@ -80,6 +85,7 @@ pub struct LeaseClock {
     withdrawing: BTreeMap<i64, Withdrawal>,
     /// Leases whose remaining time was to be recorded in the last turn.
     recording: Vec<i64>,
+    countdown: Countdown,
 }
 
 /// What must be proposed now.
@@ -129,6 +135,7 @@ impl LeaseClock {
             ending: BTreeMap::new(),
             withdrawing: BTreeMap::new(),
             recording: Vec::new(),
+            countdown: Countdown::Pending,
         }
     }
 
@@ -192,7 +199,7 @@ impl LeaseClock {
         let recorded = row.left.map(|left| seconds(left).min(ttl));
         let expiry = ms_up(leadership.began + leadership.grace) + recorded.unwrap_or(ttl) * 1_000;
         let recorded = recorded.map_or(UNRECORDED, recorded_seconds);
-        self.file(id, Running { expiry, ttl, look: 0, recorded });
+        self.file(id, Running { expiry, ttl, look: 0, recorded, inherited: true });
     }
 
     /// Stores a lease, together with the next time to look at it.
@@ -221,7 +228,8 @@ impl LeaseClock {
     pub fn granted(&mut self, now: Duration, id: i64, ttl: i64) {
         if self.runs() {
             let ttl = seconds(ttl);
-            self.file(id, Running { expiry: ms_up(now) + ttl * 1_000 + MARGIN_MS, ttl, look: 0, recorded: UNRECORDED });
+            let expiry = ms_up(now) + ttl * 1_000 + MARGIN_MS;
+            self.file(id, Running { expiry, ttl, look: 0, recorded: UNRECORDED, inherited: false });
         }
     }
 
@@ -248,6 +256,7 @@ impl LeaseClock {
         // A new leader has given the lease more time, because the former one may have renewed it since the election. A
         // renewal must not take that time away.
         lease.expiry = lease.expiry.max(ms_up(now) + lease.ttl * 1_000);
+        lease.inherited = false;
         if lease.recorded != UNRECORDED && !planted(bug::RENEWAL_LEAVES_RECORD) {
             let withdrawing = self.withdrawing.entry(id).or_insert(Withdrawal { token: None, since: now });
             if withdrawing.token.is_some() && now.saturating_sub(withdrawing.since) >= WITHDRAW_AGAIN {
@@ -279,7 +288,7 @@ impl LeaseClock {
             return Some(Duration::ZERO);
         }
         let look = self.looks.first().map(|(look, _)| Duration::from_millis(u64::from(*look) * STEP_MS));
-        self.ending.values().copied().chain(look).min()
+        self.ending.values().copied().chain(look).chain(self.countdown.next_due()).min()
     }
 
     /// What is due now, in the order of time. One turn returns only a limited number.
@@ -309,19 +318,25 @@ impl LeaseClock {
                     break;
                 }
                 let left = (lease.expiry - ms(now)).div_ceil(1_000);
-                due.recorded.push((id, Some(i64::try_from(left).unwrap_or(i64::MAX))));
-                // From now on, no renewal succeeds before this record is withdrawn. An earlier withdrawal that is not
-                // applied yet is before this record in the log, so it does not count.
-                if let Some(withdrawing) = self.withdrawing.get_mut(&id) {
-                    withdrawing.token = None;
-                }
-                self.file(id, Running { recorded: recorded_seconds(left), ..lease });
-                self.recording.push(id);
+                self.record(id, lease, left, &mut due);
             } else {
                 self.file(id, lease);
             }
         }
+        self.count_down(now, &mut due);
         due
+    }
+
+    /// Adds a record of the seconds that a lease has left to `due`.
+    fn record(&mut self, id: i64, lease: Running, left: u64, due: &mut Due) {
+        due.recorded.push((id, Some(i64::try_from(left).unwrap_or(i64::MAX))));
+        // From now on, no renewal succeeds before this record is withdrawn. An earlier withdrawal that is not
+        // applied yet is before this record in the log, so it does not count.
+        if let Some(withdrawing) = self.withdrawing.get_mut(&id) {
+            withdrawing.token = None;
+        }
+        self.file(id, Running { recorded: recorded_seconds(left), ..lease });
+        self.recording.push(id);
     }
 
     /// The last result of [`LeaseClock::due`] was not proposed, because there was no room. It is returned again in the

@@ -17,6 +17,9 @@
 //!    renewal of that lease. It first proposes to withdraw the record, and answers when exactly that proposal is
 //!    applied. Every later leader has that entry, and applies it before its clock starts.
 //! 4. **A remaining time is recorded after *t*.** It is rounded up, and a new leader counts it from its own election.
+//!    A leader that has received no renewal for an inherited lease records the time that it inherited, less the seconds
+//!    for which it has served. Its successor is elected at least that much later and adds an election timeout again,
+//!    so the lease ends no earlier than if the successor had won the earlier election.
 //! 5. **An old entry arrives late.** Entries that a leader left in the logs of others are applied before the next
 //!    leader's clock starts. What a leader's clock proposes is appended at once by that leader or dropped; no other
 //!    leader ever appends it.

@@ -15,6 +15,9 @@ pub const LOOKS_PER_TURN: usize = 4_096;
 pub const ROWS_PER_TURN: usize = 2_000;
 /// Leases in one entry with remaining times.
 pub const RECORDS_PER_TURN: usize = 200;
+/// The pause between two entries that count down inherited leases: five thousand leases a second. Withdrawals are four
+/// times as fast, so renewals do not pile up behind these records.
+pub const COUNTDOWN_PAUSE: Duration = Duration::from_millis(40);
 /// A withdrawal that is not applied after this time is proposed again at the next renewal.
 pub const WITHDRAW_AGAIN: Duration = Duration::from_secs(1);
 /// Renewals in one request to the leader.

@@ -13,6 +13,7 @@ use super::answer::LeaseAnswer;
 use super::clock::{Due, LeaseClock};
 use super::pace::{RECORDS_PER_TURN, REVOKES_IN_FLIGHT, REVOKES_PER_TURN, ROWS_PER_TURN};
 
+mod countdown;
 mod limits;
 
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);

@@ -124,3 +124,35 @@ async fn many_renewals_of_one_member_reach_the_leader_together() {
     }
     assert_eq!(store.statistics().leases_renewed, 5_000);
 }
+
+#[tokio::test]
+async fn a_new_leader_does_not_restart_a_short_lease() {
+    let mut cluster = Cluster::of(3).await;
+    let store = cluster.store(cluster.follower());
+    cluster.run(store.lease_grant(1, 10)).await.unwrap();
+    cluster.pass(Duration::from_secs(6)).await;
+    cluster.kill(cluster.leader());
+    let left = cluster.run(store.lease_time_to_live(1, false)).await.unwrap().ttl;
+    assert!((4..=6).contains(&left), "{left}");
+}
+
+#[tokio::test]
+async fn repeated_leader_changes_keep_only_the_renewed_lease_alive() {
+    const ABANDONED: i64 = 1;
+    const RENEWED: i64 = 2;
+    let mut cluster = Cluster::of(3).await;
+    let store = cluster.store(1);
+    let begin = cluster.clock.now();
+    for id in [ABANDONED, RENEWED] {
+        cluster.run(store.lease_grant(id, 10)).await.unwrap();
+    }
+    while store.reader().lease_row(ABANDONED).unwrap().is_some() {
+        assert!(cluster.clock.now() - begin < Duration::from_secs(16), "the abandoned lease is still alive");
+        let leader = cluster.store(cluster.leader());
+        let successor = cluster.follower();
+        cluster.run(leader.move_leader(Some(successor))).await.unwrap();
+        cluster.pass(Duration::from_millis(2_200)).await;
+        assert_eq!(cluster.run(store.lease_keep_alive(RENEWED)).await, Ok(10));
+    }
+    assert!(cluster.clock.now() - begin > Duration::from_secs(10));
+}
