@@ -114,3 +114,13 @@ async fn a_member_runs_from_a_file_as_etcd_reads_it() {
     cluster.start_member(0).await;
     cluster.wait_logged(0, "ready to serve client requests").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_counts_itself_among_the_known_peers() {
+    let cluster = Cluster::start(2, &[]).await;
+    let id = cluster.status(0).await.unwrap().header.unwrap().member_id;
+    let metrics = http_get(cluster.client_port(0), "/metrics").await.unwrap();
+    let known: Vec<&str> = metrics.lines().filter_map(|line| line.strip_prefix("etcd_network_known_peers")).collect();
+    assert_eq!(known.len(), 2, "{known:?}");
+    assert!(known.contains(&format!("{{Local=\"{id:x}\",Remote=\"{id:x}\"}} 1").as_str()), "{known:?}");
+}

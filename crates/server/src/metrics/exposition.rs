@@ -227,6 +227,8 @@ fn network(text: &mut Text, metrics: &Metrics, member_id: u64, statistics: &Stat
     peers.iter().for_each(|(id, peer)| text.sample(name, &[("Local", &own), ("Remote", id)], u8::from(peer.connected)));
     let name = "etcd_network_known_peers";
     text.family(name);
+    // As in etcd, a member knows itself, so the sum is the size of the cluster.
+    text.sample(name, &[("Local", &own), ("Remote", &own)], 1);
     peers.iter().for_each(|(id, _)| text.sample(name, &[("Local", &own), ("Remote", id)], 1));
     let name = "etcd_network_snapshot_send_success";
     text.family(name);

@@ -139,14 +139,28 @@ pub(super) static NETWORK: &[MetricFamily] = &[
         "The total number of receive failures from peers.",
         "always zero: receive failures are counted as disconnects",
     ),
-    same("etcd_network_active_peers", Gauge, &["Local", "Remote"], "The current number of active peer connections."),
-    same(
+    noted(
+        "etcd_network_active_peers",
+        Gauge,
+        &["Local", "Remote"],
+        "The current number of active peer connections.",
+        "also has a series, with the value 0, for a peer that has never been connected; the series of a removed member \
+         disappears",
+    ),
+    noted(
         "etcd_network_disconnected_peers_total",
         Counter,
         &["Local", "Remote"],
         "The total number of disconnected peers.",
+        "counts lost connections: each peer has one for Raft messages and one for snapshots, so losing a peer adds 2",
     ),
-    same("etcd_network_known_peers", Gauge, &["Local", "Remote"], "The current number of known peers."),
+    noted(
+        "etcd_network_known_peers",
+        Gauge,
+        &["Local", "Remote"],
+        "The current number of known peers.",
+        "the series of a removed member disappears; etcd sets it to 0",
+    ),
     same("etcd_network_client_grpc_sent_bytes_total", Counter, &[], "The total number of bytes sent to grpc clients."),
     same(
         "etcd_network_client_grpc_received_bytes_total",
