@@ -1,7 +1,8 @@
 //! Makes calls to a cluster: tries the endpoints in turn, limits the time, and logs in.
 //!
 //! If a member is unavailable, a read is repeated at the next endpoint until the time limit of the command. A write is
-//! sent only once, because a member that does not respond may already have carried it out.
+//! sent only once, because a member that does not respond may already have carried it out. Any call that a learner
+//! refuses goes to the next endpoint.
 //!
 //! The futures that connect and log in are boxed. Otherwise they would be compiled again into every call of every command.
 
@@ -32,6 +33,8 @@ use crate::http;
 
 /// Pause before a failed attempt is repeated.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// How etcdctl reports a timeout. Scripts look for these words.
+const TIMED_OUT: &str = "context deadline exceeded: ";
 /// gRPC servers close connections whose clients send pings more often than this.
 const KEEPALIVE_TIME_MIN: Duration = Duration::from_secs(10);
 
@@ -46,6 +49,8 @@ pub struct Context {
     typed: OnceCell<String>,
     /// The connection of the last call.
     last: RefCell<Option<Rc<Connection>>>,
+    /// See [`Context::patient`].
+    is_patient: bool,
 }
 
 impl Context {
@@ -66,17 +71,33 @@ impl Context {
     pub fn offline(mut settings: Settings) -> Context {
         settings.endpoints.retain(|endpoint| !endpoint.trim().is_empty()); // `a,` contains one endpoint
         let tls = TlsChoice::of(&settings);
-        Context { settings, tls, typed: OnceCell::new(), last: RefCell::default() }
+        Context { settings, tls, typed: OnceCell::new(), last: RefCell::default(), is_patient: false }
+    }
+
+    /// Keeps trying to connect until the command timeout, if that is longer than the dial timeout. etcdctl does so, and
+    /// scripts rely on it to wait for a member that is starting.
+    #[must_use]
+    pub fn patient(self) -> Context {
+        Context { is_patient: true, ..self }
     }
 
     /// Makes one call at an endpoint that can be reached.
     pub async fn write<T>(&self, ask: impl AsyncFn(&Connection) -> Result<T, Status>) -> Result<T, Failure> {
-        let connection = self.kept(0).await?;
-        let answer = self.attempt(&connection, &ask, self.deadline()).await?;
-        answer.map_err(|status| {
+        let deadline = self.deadline();
+        let mut first = 0;
+        loop {
+            let connection = self.kept(first, deadline).await?;
+            let status = match self.attempt(&connection, &ask, self.deadline()).await? {
+                Ok(answer) => return Ok(answer),
+                Err(status) => status,
+            };
             self.forget(&status);
-            connection.failure(&status)
-        })
+            if !self.skips_learner(Refusal::of(&status)) || Instant::now() + RETRY_PAUSE >= deadline {
+                return Err(connection.failure(&status));
+            }
+            first = connection.position + 1;
+            sleep(RETRY_PAUSE).await;
+        }
     }
 
     /// Makes one call that may safely be repeated. If a member is unavailable, the call is repeated at the next one.
@@ -84,7 +105,7 @@ impl Context {
         let deadline = self.deadline();
         let mut first = 0;
         loop {
-            let connection = self.kept(first).await?;
+            let connection = self.kept(first, deadline).await?;
             match self.attempt(&connection, &ask, deadline).await? {
                 Ok(answer) => return Ok(answer),
                 Err(status) if self.forget(&status) && Instant::now() + RETRY_PAUSE < deadline => {
@@ -98,18 +119,23 @@ impl Context {
 
     /// The connection of the last call if it still works, otherwise a new one. So a command with thousands of calls
     /// logs in only once.
-    async fn kept(&self, first: usize) -> Result<Rc<Connection>, Failure> {
+    async fn kept(&self, first: usize, deadline: Instant) -> Result<Rc<Connection>, Failure> {
         if let Some(connection) = &*self.last.borrow() {
             return Ok(Rc::clone(connection));
         }
-        let connection = Rc::new(self.connect(first).await?);
+        let connection = Rc::new(self.connect_by(first, deadline).await?);
         *self.last.borrow_mut() = Some(Rc::clone(&connection));
         Ok(connection)
     }
 
-    /// Closes the connection if its member is unavailable, and returns true in that case.
+    /// True if a learner has refused a call that another endpoint may accept.
+    fn skips_learner(&self, refusal: Option<Refusal>) -> bool {
+        refusal == Some(Refusal::Learner) && self.settings.endpoints.len() > 1
+    }
+
+    /// Closes the connection if its member cannot serve the call, and returns true in that case.
     fn forget(&self, status: &Status) -> bool {
-        let away = status.code() == Code::Unavailable || is_broken(status);
+        let away = status.code() == Code::Unavailable || is_broken(status) || self.skips_learner(Refusal::of(status));
         if away {
             self.last.borrow_mut().take();
         }
@@ -134,7 +160,7 @@ impl Context {
         });
         asked.await.map_err(|_| {
             Failure::error(format!(
-                "context deadline exceeded: no response from {} within {:?}{}",
+                "{TIMED_OUT}no response from {} within {:?}{}",
                 connection.endpoint,
                 self.settings.command_timeout,
                 self.settings.names.limit("command-timeout")
@@ -152,12 +178,17 @@ impl Context {
     /// Connects to the first endpoint that can be reached, beginning at position `first`. If none can be reached now,
     /// all are tried again until the time limit, unless the errors are permanent.
     pub fn connect(&self, first: usize) -> LocalBoxFuture<'_, Result<Connection, Failure>> {
-        Box::pin(self.try_endpoints(first))
+        self.connect_by(first, self.deadline())
     }
 
-    async fn try_endpoints(&self, first: usize) -> Result<Connection, Failure> {
+    fn connect_by(&self, first: usize, command_deadline: Instant) -> LocalBoxFuture<'_, Result<Connection, Failure>> {
+        let dial_deadline = Instant::now() + self.dial_timeout();
+        let deadline = if self.is_patient { dial_deadline.max(command_deadline) } else { dial_deadline };
+        Box::pin(self.try_endpoints(first, deadline))
+    }
+
+    async fn try_endpoints(&self, first: usize, deadline: Instant) -> Result<Connection, Failure> {
         let endpoints = &self.settings.endpoints;
-        let deadline = Instant::now() + self.dial_timeout();
         loop {
             let (mut troubles, mut last_resort) = (Vec::new(), None);
             for step in 0..endpoints.len() {
@@ -166,9 +197,12 @@ impl Context {
                     Ok(connection) if endpoints.len() > 1 && !is_promising(&connection).await => {
                         last_resort.get_or_insert(connection.at(position));
                     }
-                    Ok(connection) => {
-                        return self.log_in(connection.at(position)).await.map_err(|(failure, _)| failure);
-                    }
+                    Ok(connection) => match self.log_in(connection.at(position)).await {
+                        Err((failure, Cause::Refused(refusal))) if self.skips_learner(refusal) => {
+                            troubles.push((endpoints[position].as_str(), Trouble::away(failure.to_string())));
+                        }
+                        outcome => return outcome.map_err(|(failure, _)| failure),
+                    },
                     Err(trouble) => troubles.push((endpoints[position].as_str(), trouble)),
                 }
             }
@@ -193,13 +227,42 @@ impl Context {
         {
             "none of the endpoints can be used".to_string()
         } else {
+            let timed_out = if self.is_patient { TIMED_OUT } else { "" };
             format!(
-                "no endpoint can be reached; check that the members are running, or specify other addresses with \
-                 {names}"
+                "{timed_out}no endpoint can be reached; check that the members are running, or specify other \
+                 addresses with {names}"
             )
         };
         let lines = troubles.iter().map(|(endpoint, trouble)| format!("\n  {endpoint}: {trouble}"));
         Failure::connection(summary + &lines.collect::<String>())
+    }
+
+    /// Makes a call that may safely be repeated at this endpoint only, and waits until the command timeout for its member
+    /// to become available. An error is the reason as text.
+    pub async fn read_endpoint<T>(
+        &self,
+        endpoint: &str,
+        ask: impl AsyncFn(&Connection) -> Result<T, Status>,
+    ) -> Result<T, String> {
+        let deadline = self.deadline();
+        loop {
+            let reason = match self.connect_to(endpoint).await {
+                Ok(connection) => match timeout_at(self.deadline(), ask(&connection)).await {
+                    Ok(Ok(answer)) => return Ok(answer),
+                    Ok(Err(status)) if status.code() == Code::Unavailable || is_broken(&status) => {
+                        describe(&status, endpoint)
+                    }
+                    Ok(Err(status)) => return Err(describe(&status, endpoint)),
+                    Err(_) => format!("no response within {:?}", self.settings.command_timeout),
+                },
+                Err(Trouble { text, cause: Cause::Away | Cause::Alone | Cause::Name }) => text,
+                Err(trouble) => return Err(trouble.text),
+            };
+            if Instant::now() + RETRY_PAUSE >= deadline {
+                return Err(format!("{TIMED_OUT}{reason}"));
+            }
+            sleep(RETRY_PAUSE).await;
+        }
     }
 
     /// Makes one call at this endpoint only. An error is the reason as text.
@@ -379,12 +442,15 @@ impl Context {
     }
 }
 
-/// False for a member that hangs or knows no leader. The system accepts connections also for a process that is halted.
+/// False for a learner, and for a member that hangs or knows no leader. The system accepts connections also for a
+/// process that is halted.
 async fn is_promising(connection: &Connection) -> bool {
     let mut member = connection.maintenance();
     let status = tokio::time::timeout(Duration::from_secs(1), member.status(kontiki_api::rpc::StatusRequest {})).await;
     // A refusal is a sign of life.
-    status.is_ok_and(|status| status.ok().is_none_or(|status| status.into_inner().leader != 0))
+    status.is_ok_and(|status| {
+        status.ok().is_none_or(|status| status.get_ref().leader != 0 && !status.get_ref().is_learner)
+    })
 }
 
 /// Explains why the first call on a new connection failed.

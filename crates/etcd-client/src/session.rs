@@ -6,10 +6,13 @@ use futures_util::{StreamExt, stream};
 use kontiki_api::rpc::{LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseRevokeRequest};
 use kontiki_cli::Failure;
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tonic::Status;
 
 use super::{Connection, Context, stale};
+
+/// Pause before a failed renewal is repeated.
+const RENEWAL_PAUSE: Duration = Duration::from_millis(500);
 
 /// A lease, and the connection that uses it.
 pub struct Session<'a> {
@@ -39,21 +42,10 @@ impl<'a> Session<'a> {
 
     /// Renews the lease; returns when it is lost.
     async fn keep(&self) {
-        let third = Duration::from_millis(self.ttl.unsigned_abs().saturating_mul(1000) / 3);
-        let mut lost_after = self.ttl;
-        while lost_after > 0 {
-            sleep(third).await;
-            match self.renew().await {
-                Ok(0) => return,
-                Ok(ttl) => lost_after = ttl,
-                Err(()) => lost_after -= self.ttl.div_euclid(3).max(1),
-            }
+        let mut ttl = self.ttl;
+        while ttl > 0 {
+            ttl = next_renewal(self.context, self.lease, ttl).await.map_or(0, |answer| answer.ttl);
         }
-    }
-
-    async fn renew(&self) -> Result<i64, ()> {
-        let ask = async |connection: &Connection| renew_at(connection, self.lease).await;
-        self.context.read(ask).await.map(|answer| answer.ttl).map_err(|_| ())
     }
 
     /// Makes a call that may wait for a long time. If the login has expired, it is renewed once.
@@ -72,6 +64,28 @@ impl<'a> Session<'a> {
         let request = LeaseRevokeRequest { id: self.lease };
         self.context.write(async |to| Ok(to.lease().lease_revoke(request).await?.into_inner())).await.map(|_| ())
     }
+}
+
+/// Renews a lease that has just been given `ttl` seconds, after a third of that time. Keeps trying for as long as the
+/// lease is certain to exist, and no longer, because the holder of a lock must then stop relying on it.
+pub async fn next_renewal(context: &Context, id: i64, ttl: i64) -> Result<LeaseKeepAliveResponse, Failure> {
+    let ttl = Duration::from_secs(ttl.unsigned_abs());
+    let mut last_failure = None;
+    let attempts = async {
+        sleep(ttl / 3).await;
+        loop {
+            match context.read(async |from| renew_at(from, id).await).await {
+                Ok(answer) => return answer,
+                Err(failure) => last_failure = Some(failure),
+            }
+            sleep(RENEWAL_PAUSE).await;
+        }
+    };
+    let outcome = timeout(ttl, attempts).await;
+    outcome.map_err(|_| {
+        let failure = last_failure.unwrap_or_else(|| Failure::error("no member responded"));
+        failure.within("failed to renew the lease within its TTL")
+    })
 }
 
 /// Renews a lease once at this member. The stream of requests stays open until the response arrives, because etcd's

@@ -32,6 +32,8 @@ pub enum Refusal {
     NoSpace,
     /// The server gave up on a request, which may still take effect.
     TimedOut,
+    /// The member is a learner, and has not carried out the request.
+    Learner,
     /// The server uses HTTP/2 but has no gRPC services.
     NotGrpc,
 }
@@ -53,6 +55,7 @@ impl Refusal {
             "etcdserver: requested lease not found" => Refusal::LeaseNotFound,
             "etcdserver: unhealthy cluster" => Refusal::UnhealthyCluster,
             "etcdserver: mvcc: database space exceeded" => Refusal::NoSpace,
+            "etcdserver: rpc not supported for learner" => Refusal::Learner,
             text if text.starts_with("etcdserver: request timed out") => Refusal::TimedOut,
             // This one comes from tonic, which has no type for it.
             text if text.starts_with("grpc-status header missing") => Refusal::NotGrpc,

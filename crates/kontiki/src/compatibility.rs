@@ -178,7 +178,8 @@ fn commands(notes: &mut Notes) -> Table {
     let introduction = "The commands of `etcd`, `etcdctl` and `etcdutl`. `kontiki ctl` implements the commands of \
                         `etcdctl` and `etcdutl`, and the `kontiki` binary behaves like either tool when it is invoked \
                         through a link with that name. The original `etcdctl` also works with Kontiki. See the \
-                        [command reference](../reference/commands.md) for usage.";
+                        [command reference](../reference/commands.md) for usage, and \
+                        [Differences from etcdctl](ctl.md#differences-from-etcdctl) for retries, exit codes and output.";
     Table { title: "Commands", introduction, rows }
 }
 

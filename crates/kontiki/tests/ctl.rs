@@ -164,11 +164,13 @@ async fn an_endpoint_of_no_use_is_explained_at_once() {
     for (endpoint, reason) in [
         (url.replace("http", "https"), format!("does not use TLS: use the endpoint {url}")),
         (peer.unwrap(), "peer port, not a client port: clients usually connect to port 2379".to_string()),
-        (refused, "nothing is listening on port 1".to_string()),
+        (refused.clone(), "nothing is listening on port 1".to_string()),
         ("ftp://a:1".to_string(), "unknown scheme ftp://".to_string()),
     ] {
+        // Only a refused connection is worth waiting for.
+        let timeout = if endpoint == refused { "--command-timeout=1s" } else { "--command-timeout=5s" };
         let start = Instant::now();
-        let (code, _, err) = with_variables(&[("ETCDCTL_ENDPOINTS", &endpoint)], &["get", "a"]);
+        let (code, _, err) = with_variables(&[("ETCDCTL_ENDPOINTS", &endpoint)], &["get", "a", timeout]);
         assert!(code == 2 && err.to_lowercase().contains(&reason.to_lowercase()), "{endpoint}: {err}");
         assert!(start.elapsed() < effort::time_limit(Duration::from_secs(4)), "{endpoint}: {:?}", start.elapsed());
         let (code, out, _) = with_variables(&[("ETCDCTL_ENDPOINTS", &endpoint)], &["status"]);

@@ -14,6 +14,7 @@ mod corrupt_state;
 mod corruption;
 mod ctl;
 mod ctl_access;
+mod ctl_retries;
 mod data_directory;
 mod demo;
 mod disk_faults;

@@ -30,7 +30,7 @@ pub async fn run(context: &Context, command: AlarmCommand) -> Result<(), Failure
     for alarm in listed.alarms {
         let request =
             AlarmRequest { action: AlarmAction::Deactivate as i32, member_id: alarm.member_id, alarm: alarm.alarm };
-        let answer = context.write(async |to| Ok(to.maintenance().alarm(request).await?.into_inner())).await?;
+        let answer = context.read(async |to| Ok(to.maintenance().alarm(request).await?.into_inner())).await?;
         disarmed.alarms.extend(answer.alarms);
     }
     printer.print(&disarmed)

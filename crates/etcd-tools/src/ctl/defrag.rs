@@ -27,7 +27,7 @@ pub async fn run(context: &Context, args: &DefragArgs) -> Result<(), Failure> {
         let ask = async |member: &kontiki_etcd_client::Connection| {
             Ok(member.maintenance().defragment(DefragmentRequest {}).await?.into_inner())
         };
-        let outcome = context.ask_endpoint(endpoint, ask).await;
+        let outcome = context.read_endpoint(endpoint, ask).await;
         let took = gotext::duration(start.elapsed());
         match outcome {
             Ok(_) => print(format!("Finished defragmenting etcd member[{endpoint}]. took {took}\n").as_bytes())?,

@@ -78,11 +78,11 @@ async fn health(context: &Context, endpoints: &[String]) -> Result<(), Failure> 
 /// An endpoint is healthy if a linearizable read succeeds and no alarm is active.
 async fn health_of(context: &Context, endpoint: &str) -> Health {
     let start = Instant::now();
-    let outcome = context.ask_endpoint(endpoint, confirmed_read).await;
+    let outcome = context.read_endpoint(endpoint, confirmed_read).await;
     let took = start.elapsed();
     let error = match outcome {
         Err(error) => error,
-        Ok(()) => match context.ask_endpoint(endpoint, calls::alarms).await {
+        Ok(()) => match context.read_endpoint(endpoint, calls::alarms).await {
             Err(error) => format!("Unable to fetch the alarm list: {error}"),
             Ok(answer) if answer.alarms.is_empty() => String::new(),
             Ok(answer) => {
@@ -105,7 +105,7 @@ async fn status(context: &Context, endpoints: &[String]) -> Result<(), Failure> 
         let endpoint = endpoint.clone();
         async move {
             let answer = context
-                .ask_endpoint(&endpoint, async |member| {
+                .read_endpoint(&endpoint, async |member| {
                     Ok(member.maintenance().status(StatusRequest {}).await?.into_inner())
                 })
                 .await;
@@ -134,7 +134,7 @@ async fn hashkv(context: &Context, endpoints: &[String], revision: i64) -> Resul
         let endpoint = endpoint.clone();
         async move {
             let answer = context
-                .ask_endpoint(&endpoint, async |member| Ok(member.maintenance().hash_kv(request).await?.into_inner()))
+                .read_endpoint(&endpoint, async |member| Ok(member.maintenance().hash_kv(request).await?.into_inner()))
                 .await;
             (endpoint, answer)
         }

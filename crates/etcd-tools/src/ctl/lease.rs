@@ -1,7 +1,5 @@
 //! `lease grant`, `revoke`, `timetolive`, `list` and `keep-alive`.
 
-use std::time::Duration;
-
 use clap::{Args, Subcommand};
 use kontiki_api::rpc::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveResponse, LeaseLeasesRequest, LeaseLeasesResponse,
@@ -9,8 +7,7 @@ use kontiki_api::rpc::{
 };
 use kontiki_cli::Failure;
 use kontiki_etcd_client::Context;
-use kontiki_etcd_client::session::renew_at;
-use tokio::time::sleep;
+use kontiki_etcd_client::session::{next_renewal, renew_at};
 
 use super::lease_show::{Revoked, TimeToLive};
 use super::show::{self, Format, print};
@@ -92,7 +89,8 @@ async fn grant(context: &Context, words: &[String]) -> Result<(), Failure> {
     };
     let ttl = word.parse().map_err(|_| Failure::arguments(format!("bad TTL ({word:?} is not a number of seconds)")))?;
     let request = LeaseGrantRequest { ttl, id: 0 };
-    let answer = context.write(async |to| Ok(to.lease().lease_grant(request).await?.into_inner())).await;
+    // As in etcdctl, a grant is repeated. At worst, that leaves a lease without keys, which expires.
+    let answer = context.read(async |to| Ok(to.lease().lease_grant(request).await?.into_inner())).await;
     printer.print(&answer.map_err(|failure| failure.within("failed to grant lease").blaming_connection())?)
 }
 
@@ -100,7 +98,7 @@ async fn revoke(context: &Context, words: &[String]) -> Result<(), Failure> {
     let printer = show::printer::<Revoked>(context)?;
     let id = only_lease("revoke", words)?;
     let request = LeaseRevokeRequest { id };
-    let answer = context.write(async |to| Ok(to.lease().lease_revoke(request).await?.into_inner())).await;
+    let answer = context.read(async |to| Ok(to.lease().lease_revoke(request).await?.into_inner())).await;
     let answer = answer.map_err(|failure| failure.within("failed to revoke lease"))?;
     printer.print(&Revoked { id, answer })
 }
@@ -124,8 +122,8 @@ async fn list(context: &Context) -> Result<(), Failure> {
 async fn keep_alive(context: &Context, args: KeepAliveArgs) -> Result<(), Failure> {
     let printer = show::printer::<LeaseKeepAliveResponse>(context)?;
     let id = only_lease("keep-alive", &args.id)?;
+    let mut answer = renew(context, id).await.map_err(Failure::blaming_connection)?;
     loop {
-        let answer = renew(context, id).await.map_err(Failure::blaming_connection)?;
         if answer.ttl <= 0 {
             return if args.once {
                 Err(Failure::error("etcdserver: requested lease not found").blaming_connection())
@@ -139,8 +137,7 @@ async fn keep_alive(context: &Context, args: KeepAliveArgs) -> Result<(), Failur
         if args.once {
             return Ok(());
         }
-        // Three renewals per time to live, so that two of them may fail.
-        sleep(Duration::from_millis(answer.ttl.unsigned_abs().saturating_mul(1000) / 3)).await;
+        answer = next_renewal(context, id, answer.ttl).await.map_err(Failure::blaming_connection)?;
     }
 }
 

@@ -221,7 +221,7 @@ pub fn run(args: CtlArgs, program: fn() -> Command) -> ExitCode {
                 eprintln!("WARNING: {warning}");
             }
             settings.discover().await?;
-            dispatch_with_note(&Context::new(settings)?, command, program).await
+            dispatch_with_note(&Context::new(settings)?.patient(), command, program).await
         })
     });
     match outcome {

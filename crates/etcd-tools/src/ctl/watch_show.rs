@@ -34,6 +34,7 @@ impl Show for WatchResponse {
             .with("CompactRevision", self.compact_revision)
             .with("Canceled", self.canceled)
             .with("Created", self.created)
+            .with("CancelReason", self.cancel_reason.as_str())
             .into()
     }
 
@@ -66,7 +67,7 @@ mod tests {
         assert_eq!(render(Format::Simple, &answer), "PUT\na\n1\nDELETE\nb\n2\nb\n\n");
         assert_eq!(
             render(Format::Json, &answer),
-            "{\"Header\":{\"cluster_id\":1,\"member_id\":2,\"revision\":7,\"raft_term\":3},\"Events\":[{\"kv\":{\"key\":\"YQ==\",\"create_revision\":4,\"mod_revision\":5,\"version\":2,\"value\":\"MQ==\"}},{\"type\":1,\"kv\":{\"key\":\"Yg==\",\"mod_revision\":7},\"prev_kv\":{\"key\":\"Yg==\",\"create_revision\":4,\"mod_revision\":5,\"version\":2,\"value\":\"Mg==\"}}],\"CompactRevision\":0,\"Canceled\":false,\"Created\":false}\n"
+            "{\"Header\":{\"cluster_id\":1,\"member_id\":2,\"revision\":7,\"raft_term\":3},\"Events\":[{\"kv\":{\"key\":\"YQ==\",\"create_revision\":4,\"mod_revision\":5,\"version\":2,\"value\":\"MQ==\"}},{\"type\":1,\"kv\":{\"key\":\"Yg==\",\"mod_revision\":7},\"prev_kv\":{\"key\":\"Yg==\",\"create_revision\":4,\"mod_revision\":5,\"version\":2,\"value\":\"Mg==\"}}],\"CompactRevision\":0,\"Canceled\":false,\"Created\":false,\"CancelReason\":\"\"}\n"
         );
         assert!(render(Format::Fields, &answer).contains("\"Type\" : DELETE\n\"PrevKey\" : \"b\"\n"));
     }
