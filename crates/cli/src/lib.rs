@@ -35,3 +35,4 @@ pub mod version;
 
 pub use config_error::{ConfigError, value_error};
 pub use failure::Failure;
+pub use kontiki_world::platform::MemoryLimit;

@@ -229,7 +229,7 @@ impl ServerConfig {
             gateway: settings.switch("enable-grpc-gateway"),
             console: console(settings, &mut warnings)?,
             identity: IdentitySettings::settle(settings)?,
-            tenants: TenantSettings::settle(settings)?,
+            tenants: TenantSettings::settle(settings, &mut warnings)?,
             connections: ConnectionSettings::settle(settings),
             profiles: settings.switch("enable-pprof"),
             client_tls: tls::client(settings)?,

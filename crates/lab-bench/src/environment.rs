@@ -16,6 +16,7 @@ pub struct Environment {
     pub kernel: Option<String>,
     pub cpu_model: Option<String>,
     pub cpus: usize,
+    /// The physical memory, or the cgroup limit if that is lower.
     pub memory_bytes: Option<u64>,
     /// The load average: runnable processes, averaged over the minute before the run.
     pub load_average: Option<f64>,
@@ -26,7 +27,7 @@ pub struct Environment {
 impl Environment {
     /// Describes this machine now.
     pub fn look() -> Environment {
-        let MachineInfo { kernel, cpu_model, memory_bytes, load_average, .. } = platform::current().machine();
+        let MachineInfo { kernel, cpu_model, load_average, .. } = platform::current().machine();
         Environment {
             kontiki_version: version::NUMBER,
             build: if cfg!(debug_assertions) { "debug" } else { "release" },
@@ -35,7 +36,7 @@ impl Environment {
             kernel,
             cpu_model,
             cpus: std::thread::available_parallelism().map_or(1, usize::from),
-            memory_bytes,
+            memory_bytes: platform::MemoryLimit::current().map(platform::MemoryLimit::bytes),
             load_average,
             unix_time: std::time::SystemTime::UNIX_EPOCH.elapsed().map_or(0, |age| age.as_secs()),
         }

@@ -1,7 +1,7 @@
 //! Derives the default connection limits from what the machine allows.
 
 use kontiki_rpc_server::{Limits, open_files_limit};
-use kontiki_world::platform;
+use kontiki_world::platform::MemoryLimit;
 
 /// Files that the member itself needs; connections never use them. The same number as in etcd.
 const RESERVED_FILES: usize = 150;
@@ -27,8 +27,7 @@ impl ConnectionLimits {
     /// The limits for this process, given those that the operator has set.
     #[must_use]
     pub fn new(total: Option<usize>, per_address: Option<usize>, per_tenant: Option<usize>) -> ConnectionLimits {
-        let machine = platform::current().machine();
-        let memory = machine.memory_bytes.into_iter().chain(machine.memory_limit_bytes).min();
+        let memory = MemoryLimit::current().map(MemoryLimit::bytes);
         let files = open_files_limit();
         let wanted = total.unwrap_or_else(|| default_total(files, memory));
         let possible = within_open_files(wanted, files);

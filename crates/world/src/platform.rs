@@ -19,6 +19,7 @@
 
 #[cfg(target_os = "linux")]
 mod linux;
+mod memory;
 mod portable;
 mod statistics;
 
@@ -31,6 +32,8 @@ use std::time::Duration;
 
 #[cfg(target_os = "linux")]
 pub use linux::{Direct, Linux};
+#[doc(hidden)]
+pub use memory::MemoryLimit;
 #[cfg(not(target_os = "linux"))]
 pub use portable::Direct;
 pub use portable::Portable;

@@ -54,6 +54,9 @@ pub fn check(machine: &Machine, process: Process, (is_alone, slow_sync): (bool, 
         let what = format!("a {noun} started from this shell would have an open file limit of only {limit}");
         found.add(Finding::new("open-files-low", what, raise_open_files(process)));
     }
+    if is_alone && let Some(finding) = machine.memory.and_then(|limit| super::memory::before_start(limit, process)) {
+        found.add(finding);
+    }
     if machine.directories.is_empty() {
         found.gap(
             "file system and free space",

@@ -68,6 +68,7 @@ pub const KINDS: &[(&str, Severity)] = &[
     ("slow-watchers", Warning),
     ("hot-key", Warning),
     ("history-not-compacted", Warning),
+    ("memory-low", Warning),
     ("open-files-low", Warning),
     ("network-file-system", Warning),
     ("damage-repaired", Warning),

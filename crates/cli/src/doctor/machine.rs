@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crate::disk_speed::{self, Disk};
 use futures_util::future::join_all;
+use kontiki_world::platform::MemoryLimit;
 use rustix::process::{Resource, getrlimit};
 use serde::Serialize;
 use tokio::task::spawn_blocking;
@@ -25,6 +26,8 @@ const DEPTH_MAX: usize = 4;
 pub struct Machine {
     /// The highest limit of open files that a process started from here can set. None if there is no limit.
     pub open_files: Option<u64>,
+    /// The memory available to a process started from here.
+    pub memory: Option<MemoryLimit>,
     pub directories: Vec<(PathBuf, Result<Directory, Unusable>)>,
 }
 
@@ -67,7 +70,7 @@ pub async fn look(directories: Vec<PathBuf>) -> Machine {
         (path, directory)
     };
     let directories = join_all(directories.into_iter().map(look)).await;
-    Machine { open_files: getrlimit(Resource::Nofile).maximum, directories }
+    Machine { open_files: getrlimit(Resource::Nofile).maximum, memory: MemoryLimit::current(), directories }
 }
 
 fn directory(path: &Path) -> std::io::Result<Directory> {

@@ -7,6 +7,7 @@ pub mod certificates;
 pub mod disks;
 pub mod finding;
 pub mod machine;
+pub mod memory;
 pub mod mounts;
 pub mod report;
 pub mod words;

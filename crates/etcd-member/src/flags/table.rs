@@ -530,7 +530,8 @@ const WEB: &[Flag] = &[
         Text,
         "1GiB",
         "Memory budget for the data of all open tenants on this member, as a size such as 512MiB. When the budget is \
-         exceeded, idle tenants become dormant before --tenant-idle-timeout has elapsed",
+         exceeded, idle tenants become dormant before --tenant-idle-timeout has elapsed. With less than 2GiB of memory \
+         (physical or cgroup limit), the default is lowered to half of it",
     ),
     own(
         "tenant-request-memory",
@@ -538,7 +539,8 @@ const WEB: &[Flag] = &[
         "256MiB",
         "Memory budget of each tenant for its requests and responses on this member, as a size such as 128MiB. When it \
          is used up, the tenant's reads and watches wait and its new requests fail. The budget is at least 32 times the \
-         largest message, which is 64MiB by default",
+         largest message, which is 64MiB by default. With less than 1GiB of memory (physical or cgroup limit), the \
+         default is lowered to a quarter of it",
     ),
     own(
         "tenant-idle-timeout",

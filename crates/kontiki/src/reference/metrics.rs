@@ -33,7 +33,7 @@ const ETCD_SECTIONS: Sections = &[
     ("network", &["etcd_network_"]),
     ("debugging", &["etcd_debugging_"]),
     ("gRPC", &["grpc_", "etcd_grpc_"]),
-    ("process", &["", "kontiki_build_"]),
+    ("process", &["", "kontiki_build_", "kontiki_memory_limit_"]),
 ];
 
 const SHARDED_SECTIONS: Sections = &[
@@ -41,7 +41,7 @@ const SHARDED_SECTIONS: Sections = &[
     ("keyspace", &["kontiki_keyspace_"]),
     ("local", &["kontiki_store_"]),
     ("backup", &["kontiki_backup_"]),
-    ("process", &["", "kontiki_build_"]),
+    ("process", &["", "kontiki_build_", "kontiki_memory_limit_"]),
 ];
 
 #[derive(Clone, Debug, Default)]
@@ -94,7 +94,9 @@ async fn sharded_metrics() -> Metrics {
     let literals = sharded_literals();
     // The process metrics in a scrape depend on the operating system. Their definitions are those of the etcd store.
     let mut of_process = etcd_metrics();
-    of_process.retain(|name, _| name.starts_with("process_") && literals.contains(name));
+    of_process.retain(|name, _| {
+        (name.starts_with("process_") || name == "kontiki_memory_limit_bytes") && literals.contains(name)
+    });
 
     let directory = tempfile::tempdir().expect("a temporary directory can be created");
     let settings = LocalCluster::quick_settings();

@@ -38,7 +38,7 @@ fn wrong_flags_are_refused_before_anything_is_written() {
         assert!(!store.data_dir().exists(), "{flags}");
     }
     if kontiki_world::platform::current().is_linux() {
-        store.refuses(&["--cache-bytes=1TiB", "--memory-bytes=1TiB"], "this machine has");
+        store.refuses(&["--cache-bytes=1TiB", "--memory-bytes=1TiB"], "add up to 2TiB, but");
     }
 }
 

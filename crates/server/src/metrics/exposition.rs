@@ -91,6 +91,7 @@ fn process(text: &mut Text) {
         ("process_resident_memory_bytes", process.resident_bytes),
         ("process_virtual_memory_bytes", process.virtual_bytes),
         ("process_virtual_memory_max_bytes", Some(u64::MAX)), // there is no limit
+        ("kontiki_memory_limit_bytes", platform::MemoryLimit::current().map(platform::MemoryLimit::bytes)),
         ("process_open_fds", process.descriptors),
         ("os_fd_used", process.descriptors),
         ("process_max_fds", process.descriptors_max),

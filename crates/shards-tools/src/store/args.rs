@@ -8,8 +8,10 @@ use clap::Args;
 use kontiki_cli::logging::{LogFlags, LogSettings};
 use kontiki_cli::units::{shown, size, time};
 use kontiki_shards::{Labels, Level, Profile, Settings};
+use kontiki_world::platform::MemoryLimit;
 
 use super::backups::BackupArgs;
+use super::memory::MemoryPlan;
 use super::tls::TlsArgs;
 
 const KIB: u64 = 1 << 10;
@@ -88,10 +90,12 @@ pub struct StoreArgs {
     #[arg(long, value_name = "DURATION", value_parser = keep)]
     pub gc_keep: Option<Duration>,
 
-    /// Memory for writes that are in the Raft log but not yet flushed to the tables, such as 128MiB [default: 64MiB]
+    /// Memory for writes that are in the Raft log but not yet flushed to the tables, such as 128MiB. With less than
+    /// 1GiB of memory (physical or cgroup limit), the default is lowered to 1/16 of it [default: 64MiB]
     #[arg(long, value_name = "SIZE", value_parser = size::<{ 64 * KIB }, TIB>)]
     pub memory_bytes: Option<u64>,
-    /// Memory for the block cache of the tables, such as 1GiB [default: 256MiB]
+    /// Memory for the block cache of the tables, such as 1GiB. With less than 1GiB of memory (physical or cgroup
+    /// limit), the default is lowered to a quarter of it [default: 256MiB]
     #[arg(long, value_name = "SIZE", value_parser = size::<MIB, TIB>)]
     pub cache_bytes: Option<u64>,
     /// How long a range's replicas wait without hearing from their leader before they start an election. Use the same
@@ -212,6 +216,7 @@ impl StoreArgs {
         let ticks = usual.engine.raft.election_timeout_ticks;
         let mut engine = usual.engine;
         engine.tick = self.election_timeout.map_or(engine.tick, |timeout| timeout / ticks);
+        let memory = self.memory();
         let settings = Settings {
             engine,
             request_timeout: self.request_timeout.unwrap_or(usual.request_timeout),
@@ -221,8 +226,8 @@ impl StoreArgs {
             dead_after: ranges.dead_after.unwrap_or(usual.dead_after),
             report_interval: ranges.report_interval.unwrap_or(usual.report_interval),
             quota_bytes: self.quota_bytes,
-            memory_bytes: self.memory_bytes.unwrap_or(usual.memory_bytes),
-            cache_bytes: self.cache_bytes.map_or(usual.cache_bytes, |bytes| bytes.try_into().unwrap_or(usize::MAX)),
+            memory_bytes: memory.memory_bytes(),
+            cache_bytes: memory.cache_bytes().try_into().unwrap_or(usize::MAX),
         };
         if settings.request_timeout < engine.tick * ticks * 2 {
             return Err("--request-timeout must be at least twice as long as --election-timeout".to_owned());
@@ -230,15 +235,11 @@ impl StoreArgs {
         if settings.dead_after < settings.report_interval * 2 {
             return Err("--dead-after must be at least twice as long as --report-interval".to_owned());
         }
-        let wanted = self.memory_bytes.unwrap_or_default() + self.cache_bytes.unwrap_or_default();
-        match kontiki_world::platform::current().machine().memory_bytes.filter(|bytes| wanted > *bytes) {
-            Some(bytes) => Err(format!(
-                "--memory-bytes and --cache-bytes add up to {}, but this machine has only {} of memory: reduce them",
-                shown(wanted),
-                shown(bytes / MIB * MIB)
-            )),
-            None => Ok(settings),
-        }
+        memory.refusal().map_or(Ok(settings), Err)
+    }
+
+    pub(super) fn memory(&self) -> MemoryPlan {
+        MemoryPlan { memory_flag: self.memory_bytes, cache_flag: self.cache_bytes, limit: MemoryLimit::current() }
     }
 }
 

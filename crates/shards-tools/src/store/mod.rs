@@ -19,6 +19,7 @@ mod backups;
 mod inspect;
 mod join;
 mod line;
+mod memory;
 mod ports;
 mod tls;
 
@@ -77,6 +78,7 @@ fn start(line: &StoreLine) -> Result<(), Problem> {
     let (args, log) = (&args, args.log.settle(&mut warnings)?);
     let schedule = args.backups.schedule(&args.data_dir, &mut warnings)?;
     warnings.extend(args.tls.warning());
+    warnings.extend(args.memory().warning());
     if args.check_config {
         warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
         let verdict = if warnings.is_empty() {

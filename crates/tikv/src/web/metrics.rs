@@ -408,6 +408,14 @@ fn process(text: &mut Text) {
     if let Some(bytes) = process.resident_bytes {
         single(text, "process_resident_memory_bytes", "Resident memory size in bytes.", bytes);
     }
+    if let Some(limit) = platform::MemoryLimit::current() {
+        single(
+            text,
+            "kontiki_memory_limit_bytes",
+            "Memory available to the process in bytes: its cgroup limit or the physical memory, whichever is lower.",
+            limit.bytes(),
+        );
+    }
     if let Some(seconds) = process.cpu_seconds {
         single(text, "process_cpu_seconds_total", "Total user and system CPU time spent in seconds.", seconds);
     }

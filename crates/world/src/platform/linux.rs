@@ -1,5 +1,6 @@
 //! The Linux implementation of the platform layer.
 
+mod cgroup;
 mod direct;
 mod procfs;
 
@@ -19,7 +20,7 @@ use rustix::io::Errno;
 use rustix::net::SendFlags;
 use rustix::process::{Resource, Rlimit, Signal, getrlimit, set_parent_process_death_signal, setrlimit};
 
-use super::{Advice, MachineInfo, OwnUsage, Platform, Portable, ProcessUsage, ThreadUsage, is_child_of};
+use super::{Advice, MachineInfo, MemoryLimit, OwnUsage, Platform, Portable, ProcessUsage, ThreadUsage, is_child_of};
 
 /// Uses direct I/O, `/proc` and other interfaces that only Linux has.
 #[derive(Clone, Copy, Debug)]
@@ -135,4 +136,10 @@ impl Platform for Linux {
             "/sys/fs/cgroup/cpu.max",
         ]
     }
+}
+
+/// Unlike [`Platform::machine`], this is cheap enough for every scrape of the metrics.
+pub(super) fn memory_limit() -> Option<MemoryLimit> {
+    let limits = [procfs::physical_memory().map(MemoryLimit::Machine), cgroup::memory_limit().map(MemoryLimit::Cgroup)];
+    limits.into_iter().flatten().min_by_key(|limit| limit.bytes())
 }

@@ -196,6 +196,9 @@ fn machine(seen: &Seen) -> String {
     let is_ours = |name: &String| ["ETCD", "KONTIKI", "AWS_", "OTEL_"].iter().any(|prefix| name.starts_with(prefix));
     let variables: Vec<String> = environment().map(|(name, _)| name).filter(is_ours).collect();
     let mut text = format!("Unix time: {:.0}\ncores: {cores}\nenvironment variables: {variables:?}\n", seen.now);
+    if let Some(limit) = seen.machine.memory {
+        writeln!(text, "memory limit in bytes: {limit:?}").expect("a string takes whatever is written");
+    }
     for path in platform::current().diagnostic_files() {
         if let Ok(content) = std::fs::read_to_string(path) {
             write!(text, "\n{path}\n{content}").expect("a string takes whatever is written");

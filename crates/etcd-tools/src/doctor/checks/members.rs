@@ -36,6 +36,7 @@ pub fn check(case: &Case<'_>, found: &mut Found) {
         speed(case, visit, &name, found);
         links(case, visit, &name, found);
         open_files(visit, &name, found);
+        memory(visit, &name, found);
     }
     leader_changes(case, found);
     clocks(case, found);
@@ -149,6 +150,14 @@ fn open_files(visit: &Visit, name: &str, found: &mut Found) {
     } else if limit < OPEN_FILES_MIN as f64 {
         let what = format!("the open file limit of {name} is only {limit}");
         found.add(Finding::new("open-files-low", what, raise_open_files(MEMBER)));
+    }
+}
+
+fn memory(visit: &Visit, name: &str, found: &mut Found) {
+    let Some(resident) = visit.value("process_resident_memory_bytes") else { return };
+    let Some(limit) = visit.value("kontiki_memory_limit_bytes") else { return };
+    if let Some(finding) = kontiki_cli::doctor::memory::running(name, resident, limit, MEMBER) {
+        found.add(finding);
     }
 }
 

@@ -162,6 +162,12 @@ pub(super) static PROCESS: &[MetricFamily] = &[
     same("process_resident_memory_bytes", Gauge, &[], "Resident memory size in bytes."),
     same("process_virtual_memory_bytes", Gauge, &[], "Virtual memory size in bytes."),
     same("process_virtual_memory_max_bytes", Gauge, &[], "Maximum amount of virtual memory available in bytes."),
+    same(
+        "kontiki_memory_limit_bytes",
+        Gauge,
+        &[],
+        "Memory available to the process in bytes: its cgroup limit or the physical memory, whichever is lower.",
+    ),
     same("process_start_time_seconds", Gauge, &[], "Start time of the process since unix epoch in seconds."),
     same("process_open_fds", Gauge, &[], "Number of open file descriptors."),
     same("process_max_fds", Gauge, &[], "Maximum number of open file descriptors."),

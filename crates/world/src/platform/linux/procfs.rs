@@ -119,13 +119,14 @@ pub(super) fn machine() -> MachineInfo {
     MachineInfo {
         kernel: (!kernel.is_empty()).then_some(kernel),
         cpu_model: value(&cpuinfo, "model name").or_else(|| value(&cpuinfo, "Model")).map(str::to_owned),
-        memory_bytes: bytes(&read("/proc/meminfo"), "MemTotal"),
-        // The paths of cgroup v2 and v1, as a container sees them. The former says "max" if there is no limit.
-        memory_limit_bytes: ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"]
-            .into_iter()
-            .find_map(|path| read(path).trim().parse().ok()),
+        memory_bytes: physical_memory(),
+        memory_limit_bytes: super::cgroup::memory_limit(),
         load_average: read("/proc/loadavg").split(' ').next().and_then(|load| load.parse().ok()),
     }
+}
+
+pub(super) fn physical_memory() -> Option<u64> {
+    bytes(&read("/proc/meminfo"), "MemTotal")
 }
 
 pub(super) fn mount_table() -> io::Result<String> {
