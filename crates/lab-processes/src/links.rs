@@ -14,6 +14,9 @@ use tokio::task::{JoinHandle, JoinSet};
 /// A connection begins with these bytes, and with the sender's ID at this place (docs/internals/formats/peer.md).
 const GREETING: &[u8] = b"kontiki\n";
 const SENDER_AT: usize = 20;
+/// With this class, the sender offers the socket for a connection in the opposite direction.
+const OFFER: u8 = 3;
+const CLASS_AT: usize = 10;
 const HEAD_BYTES: usize = SENDER_AT + 8;
 
 /// All connections.
@@ -59,7 +62,8 @@ impl Links {
         self.0.cut.send_modify(|all| all.members[member] = cut);
     }
 
-    /// Stops the connections that one member opens to another, as a firewall does, or lets them go on.
+    /// Stops the connections that one member opens to another, or lets them go on. Reverse connections between the two
+    /// stop as well, because they would bypass this one-way partition.
     pub fn block(&self, from: usize, to: usize, blocks: bool) {
         self.0.cut.send_modify(|all| {
             _ = if blocks { all.blocked.insert((from, to)) } else { all.blocked.remove(&(from, to)) }
@@ -102,7 +106,8 @@ async fn carry(mut caller: TcpStream, to: usize, inner: u16, shared: &LinkState)
     }
     let sender = head.get(SENDER_AT..HEAD_BYTES).and_then(|id| id.try_into().ok()).map(u64::from_le_bytes);
     let from = sender.and_then(|id| shared.ids.lock().unwrap_or_else(PoisonError::into_inner).get(&id).copied());
-    let mut way = Way { cut: shared.cut.subscribe(), ends: [Some(to), from] };
+    let mut way =
+        Way { cut: shared.cut.subscribe(), ends: [Some(to), from], is_offer: head.get(CLASS_AT) == Some(&OFFER) };
     way.until_open().await;
     let mut member = TcpStream::connect(("127.0.0.1", inner)).await?;
     member.set_nodelay(true)?;
@@ -121,14 +126,17 @@ async fn carry(mut caller: TcpStream, to: usize, inner: u16, shared: &LinkState)
 struct Way {
     cut: watch::Receiver<Cuts>,
     ends: [Option<usize>; 2],
+    is_offer: bool,
 }
 
 impl Way {
     async fn until_open(&mut self) {
         let ends @ [to, from] = self.ends;
+        let opposite = to.zip(from).filter(|_| self.is_offer);
         let is_open = |cut: &Cuts| {
             !ends.iter().flatten().any(|member| cut.members[*member])
                 && from.zip(to).is_none_or(|way| !cut.blocked.contains(&way))
+                && opposite.is_none_or(|way| !cut.blocked.contains(&way))
         };
         // An error means that the demo ends.
         let _ = self.cut.wait_for(is_open).await;

@@ -61,6 +61,10 @@ impl From<crate::PlainSocket> for TlsSocket {
 }
 
 impl TlsSocket {
+    pub fn into_plain(self) -> crate::PlainSocket {
+        match self.0 {}
+    }
+
     pub fn try_write_vectored(&self, _slices: &[IoSlice<'_>]) -> io::Result<usize> {
         match self.0 {}
     }

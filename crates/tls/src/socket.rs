@@ -41,6 +41,14 @@ impl TlsSocket {
         TlsSocket { plain, connection: Mutex::new(connection) }
     }
 
+    /// Discards the TLS session, with any bytes that it has buffered, and returns the open socket. This is for
+    /// Kontiki's own crates, and may change.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn into_plain(self) -> PlainSocket {
+        self.plain
+    }
+
     /// Writes as much as there is room for. The accepted bytes are sent now, or with the next write or flush.
     ///
     /// # Errors

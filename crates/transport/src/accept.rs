@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use kontiki_raft::NodeId;
 use kontiki_tls::{Acceptor, PlainSocket, TlsSocket, TlsUsage};
-use tokio::io::AsyncRead;
+use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
@@ -15,6 +16,8 @@ use crate::error::FrameError;
 use crate::frame::Class;
 use crate::handshake::{Answer, HandshakeError, Opening};
 use crate::listener::{Address, Listening, Origin};
+use crate::offers::{HANDOVER, Route};
+use crate::options::Identity;
 use crate::peer::{Peer, Task};
 use crate::received::Received;
 use crate::screening::Stranger;
@@ -59,7 +62,7 @@ pub(crate) async fn accept(shared: Arc<TransportState>, listener: Listening, tls
             Some(_) = handshakes.join_next() => {}
             accepted = listener.accept() => match accepted {
                 Ok((stream, address)) if handshakes.len() < shared.options.handshakes_max => {
-                    handshakes.spawn(welcome(shared.clone(), tls.clone(), stream, address));
+                    handshakes.spawn(welcome(shared.clone(), tls.clone(), stream, address, Route::Direct));
                 }
                 Ok((_, address)) => shared.warn_inbound(address, "too many peer handshakes are in progress"),
                 Err(error) => {
@@ -74,7 +77,13 @@ pub(crate) async fn accept(shared: Arc<TransportState>, listener: Listening, tls
 }
 
 /// Does the handshake of a new connection.
-async fn welcome(shared: Arc<TransportState>, tls: Option<Arc<Acceptor>>, stream: PlainSocket, address: Origin) {
+pub(crate) async fn welcome(
+    shared: Arc<TransportState>,
+    tls: Option<Arc<Acceptor>>,
+    stream: PlainSocket,
+    address: Origin,
+    route: Route,
+) {
     let heard = match tls {
         Some(acceptor) if !acceptor.allows_plaintext() || begins_with_tls(&shared, &stream).await => {
             secure(&shared, &acceptor, stream, address).await
@@ -93,6 +102,9 @@ async fn welcome(shared: Arc<TransportState>, tls: Option<Arc<Acceptor>>, stream
             (hello, addresses)
         }
         Ok(Opening::MemberList) => return tell_members(&shared, stream, address).await,
+        Ok(Opening::Offer { identity, expected }) => {
+            return keep_offer(&shared, stream, address, identity, expected).await;
+        }
         Err(error @ HandshakeError::Version(_)) => {
             return refuse(&shared, stream, address, error.to_string(), false).await;
         }
@@ -121,13 +133,31 @@ async fn welcome(shared: Arc<TransportState>, tls: Option<Arc<Acceptor>>, stream
     let Some(peer) = peer else { return };
     // The stream moves to the task that reads it. If it is not accepted, it stays here for the refusal.
     let mut stream = Some(stream);
-    let accepted = peer.accept(&hello, address, |number| {
+    let accepted = peer.accept(&hello, address, route, |number| {
         let receiver = Receiver { shared: shared.clone(), peer: peer.clone(), class: hello.class, number };
         let stream = stream.take().expect("the closure runs once");
         Task::new(&tokio::spawn(receiver.run(stream)))
     });
     if let (Err(reason), Some(stream)) = (accepted, stream) {
         refuse(&shared, stream, address, reason, false).await;
+    }
+}
+
+/// Keeps a socket that a connected peer offers for a [reverse connection](crate::reverse).
+async fn keep_offer(shared: &TransportState, stream: Stream, address: Origin, from: Identity, expected: NodeId) {
+    let is_ours = from.cluster_id == shared.identity.cluster_id && expected == shared.identity.member_id;
+    let Some(peer) = shared.peer(from.member_id).filter(|peer| is_ours && peer.is_connected_as(from.boot)) else {
+        let reason = format!("the process at {address} offered a reverse connection, but is not a connected peer");
+        return refuse(shared, stream, address, reason, false).await;
+    };
+    let handover = async {
+        let answer = Answer { identity: shared.identity, refusal: None, removed: false };
+        stream.write_all(&answer.encode()).await.ok()?;
+        let mut socket = stream.into_plain();
+        (socket.read_u8().await.ok()? == HANDOVER).then_some(socket)
+    };
+    if let Ok(Some(socket)) = timeout(shared.options.handshake_timeout, handover).await {
+        peer.offered(socket);
     }
 }
 

@@ -12,6 +12,7 @@ use tokio::time::timeout;
 
 use crate::listener::Address;
 use crate::member_list::{self, AskError, AskFailure};
+use crate::offers::Offers;
 
 /// Why a connection could not be opened.
 #[derive(Debug, thiserror::Error)]
@@ -30,7 +31,15 @@ pub(crate) enum ConnectError {
 }
 
 /// Connects to an address. `from` is the local address to use; without it the system chooses one.
-async fn connect(address: Address<'_>, from: Option<IpAddr>) -> Result<PlainSocket, ConnectError> {
+/// With `offers`, the socket is one that the peer has opened.
+async fn connect(
+    address: Address<'_>,
+    from: Option<IpAddr>,
+    offers: Option<&Offers>,
+) -> Result<PlainSocket, ConnectError> {
+    if let Some(offers) = offers {
+        return offers.take().await.map_err(ConnectError::Connect);
+    }
     if address.is_path {
         return match UnixStream::connect(address.authority).await {
             Ok(stream) => Ok(stream.into()),
@@ -103,18 +112,29 @@ impl<'a> Dialer<'a> {
 
     /// The same, without hiding the type of the connection.
     pub(crate) async fn dial(self, address: &str, time_limit: Duration) -> Result<Dialed, ConnectError> {
+        self.dial_through(None, address, time_limit).await
+    }
+
+    /// The same, on a socket from `offers` if there are any. The address still decides whether TLS is used, and which
+    /// name the certificate must have.
+    pub(crate) async fn dial_through(
+        self,
+        offers: Option<&Offers>,
+        address: &str,
+        time_limit: Duration,
+    ) -> Result<Dialed, ConnectError> {
         let address = Address::of(address);
         let usage = self.connector.map(Connector::usage).unwrap_or_default();
         if !address.secure && usage == TlsUsage::ByScheme {
-            return Ok(Dialed::Plain(connect(address, self.from).await?));
+            return Ok(Dialed::Plain(connect(address, self.from, offers).await?));
         }
-        let stream = connect(address, self.from.or(self.connector.and_then(Connector::source))).await?;
+        let stream = connect(address, self.from.or(self.connector.and_then(Connector::source)), offers).await?;
         match self.connector.ok_or(ConnectError::NoTls)?.connect(address.host(), stream, time_limit).await {
             Ok(stream) => Ok(Dialed::Tls(Box::new(stream))),
             Err(error) if !address.secure && usage == TlsUsage::Preferred => {
                 tracing::info!(address = address.authority, %error, "cannot connect to the peer over TLS; falling back \
                                                                      to plaintext");
-                Ok(Dialed::Plain(connect(address, self.from).await?))
+                Ok(Dialed::Plain(connect(address, self.from, offers).await?))
             }
             Err(error) => Err(error.into()),
         }

@@ -2,6 +2,7 @@
 //! that wait, and measures the round trip.
 
 use std::io::{self, ErrorKind};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,6 +18,7 @@ use crate::frame::Class;
 use crate::handshake::{self, HandshakeError, Hello};
 use crate::link::{Flushed, Link};
 use crate::member_list::{AskFailure, ask_on};
+use crate::offers::Route;
 use crate::peer::Peer;
 use crate::received::Received;
 use crate::stream::Stream;
@@ -25,9 +27,12 @@ use crate::transport::TransportState;
 /// After a connection of at least this length, the pause before the next dial is short again.
 const STABLE: Duration = Duration::from_secs(1);
 
+/// How long a direct dial may go unanswered before a socket that the peer offers is tried as well.
+const HEAD_START: Duration = Duration::from_millis(200);
+
 /// Why a dial failed.
 #[derive(Debug, thiserror::Error)]
-enum DialError {
+pub(crate) enum DialError {
     #[error(transparent)]
     Connect(#[from] ConnectError),
     #[error(transparent)]
@@ -81,15 +86,38 @@ pub(crate) async fn keep_connected(shared: Arc<TransportState>, peer: Arc<Peer>,
     }
 }
 
-/// Tries the peer's addresses one after the other. Returns the connection, and the boot number of the peer's process.
+/// Dials the peer directly, and falls back to a [reverse connection](crate::reverse) if the peer offers one.
 async fn dial(shared: &TransportState, peer: &Peer, class: Class) -> Option<(Stream, u64)> {
+    let mut direct = pin!(dial_by(Route::Direct, shared, peer, class));
+    let mut reverse = pin!(dial_by(Route::Reverse, shared, peer, class));
+    // Behind a firewall that drops packets, the direct dial fails only at its time limit.
+    let fallback = async {
+        peer.offers.until_active().await;
+        sleep(HEAD_START).await;
+        reverse.as_mut().await
+    };
+    let (finished, connection) = tokio::select! {
+        biased;
+        connection = &mut direct => (Route::Direct, connection),
+        connection = fallback => (Route::Reverse, connection),
+    };
+    match finished {
+        _ if connection.is_some() => connection,
+        Route::Direct if peer.offers.are_active() => reverse.await,
+        Route::Direct => None,
+        Route::Reverse => direct.await,
+    }
+}
+
+/// Tries the peer's addresses one after the other. Returns the connection, and the boot number of the peer's process.
+async fn dial_by(route: Route, shared: &TransportState, peer: &Peer, class: Class) -> Option<(Stream, u64)> {
     let limit = shared.options.handshake_timeout;
     let mut all_refused = true;
     for address in peer.addresses() {
-        let attempt = timeout(limit, dial_address(shared, peer, class, &address)).await;
+        let attempt = timeout(limit, dial_address(route, shared, peer, class, &address)).await;
         let error = match attempt.unwrap_or(Err(DialError::Timeout(limit))) {
             Ok(connection) => {
-                tracing::info!(peer = %peer.id, ?class, %address, "connected to peer");
+                tracing::info!(peer = %peer.id, ?class, %address, ?route, "connected to peer");
                 return Some(connection);
             }
             Err(error) => error,
@@ -98,13 +126,16 @@ async fn dial(shared: &TransportState, peer: &Peer, class: Class) -> Option<(Str
             &error,
             DialError::Connect(ConnectError::Connect(cause)) if cause.kind() == ErrorKind::ConnectionRefused
         );
-        if peer.warnings.is_due() {
+        // A reverse dial follows a direct one, whose warning must not hide why the reverse dial fails.
+        let warnings = if route == Route::Direct { &peer.warnings } else { &peer.offers.warnings };
+        if warnings.is_due() {
             let error = kontiki_tls::explain(&error).unwrap_or_else(|| error.to_string());
-            tracing::warn!(peer = %peer.id, %address, error, "cannot reach peer; retrying");
+            tracing::warn!(peer = %peer.id, %address, ?route, error, "cannot reach peer; retrying");
         }
         // A refusal may stop this member, so it counts only from a known address: anyone who reaches the port can name
-        // an address and answer there.
+        // an address and answer there, or offer a socket.
         if let DialError::Handshake(HandshakeError::Refused { reason, removed }) = error
+            && route == Route::Direct
             && peer.is_known_at(&address)
         {
             shared.reporter.deliver(vec![Received::Refused { address, reason, removed }]);
@@ -118,14 +149,16 @@ async fn dial(shared: &TransportState, peer: &Peer, class: Class) -> Option<(Str
 
 /// Opens a connection to one address and does the handshake of this protocol.
 async fn dial_address(
+    route: Route,
     shared: &TransportState,
     peer: &Peer,
     class: Class,
     address: &str,
 ) -> Result<(Stream, u64), DialError> {
     let dialer = Dialer::new(shared.connector.as_deref(), shared.local_address());
+    let offers = peer.sockets_for(route);
     if let Some(screening) = shared.screening() {
-        let answer = match dialer.dial(address, shared.options.handshake_timeout).await? {
+        let answer = match dialer.dial_through(offers, address, shared.options.handshake_timeout).await? {
             Dialed::Plain(stream) => ask_on(stream).await?,
             Dialed::Tls(stream) => ask_on(stream).await?,
         };
@@ -133,7 +166,7 @@ async fn dial_address(
             return Err(DialError::Prevented);
         }
     }
-    let dialed = dialer.dial(address, shared.options.handshake_timeout).await?;
+    let dialed = dialer.dial_through(offers, address, shared.options.handshake_timeout).await?;
     let hello = Hello { identity: shared.identity, expected: peer.id, sequence: shared.next_dial(), class };
     let own_addresses = shared.own_addresses();
     match dialed {

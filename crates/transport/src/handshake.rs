@@ -24,6 +24,9 @@ const ANSWER_BYTES: usize = PREFIX_BYTES + 2 + 3 * 8 + 4 + 4;
 /// In place of a class: a process that is not a member asks for the list of members.
 const MEMBER_LIST: u8 = 2;
 
+/// In place of a class: a member offers the socket for a reverse connection.
+const OFFER: u8 = 3;
+
 /// Longest list of addresses that is sent or accepted.
 const ADDRESSES_BYTES_MAX: usize = 4096;
 
@@ -74,6 +77,8 @@ pub(crate) enum Opening {
     Hello(Hello, Vec<String>),
     /// A process that is not a member asks for the list of members.
     MemberList,
+    /// A member offers the socket to the member `expected`, for a [reverse connection](crate::reverse).
+    Offer { identity: Identity, expected: NodeId },
 }
 
 /// The acceptor's message.
@@ -142,14 +147,15 @@ impl Opening {
     pub(crate) async fn read(stream: &mut (impl AsyncRead + Unpin)) -> Result<Opening, HandshakeError> {
         let bytes = read_versioned::<HELLO_BYTES>(stream).await?;
         check_checksum(&bytes)?;
+        let [cluster_id, member_id, boot, expected, sequence] = numbers(&bytes);
+        let identity = Identity { cluster_id, member_id: NodeId(member_id), boot };
         let class = match bytes[PREFIX_BYTES..PREFIX_BYTES + 2] {
             [0, 0 | 1] => Class::Consensus,
             [1, 0 | 1] => Class::Snapshot,
+            [OFFER, 0] => return Ok(Opening::Offer { identity, expected: NodeId(expected) }),
             [MEMBER_LIST, 0] => return Ok(Opening::MemberList),
             _ => return Err(HandshakeError::Damaged("unknown connection class")),
         };
-        let [cluster_id, member_id, boot, expected, sequence] = numbers(&bytes);
-        let identity = Identity { cluster_id, member_id: NodeId(member_id), boot };
         let hello = Hello { identity, expected: NodeId(expected), sequence, class };
         let told = bytes[PREFIX_BYTES + 1] == 1;
         let addresses = if told { read_addresses(stream).await? } else { Vec::new() };
@@ -228,13 +234,32 @@ pub(crate) async fn open(
     addresses: &[String],
 ) -> Result<u64, HandshakeError> {
     stream.write_all(&hello.encode(addresses)).await?;
+    read_acceptance(stream, hello.identity.cluster_id, hello.expected).await
+}
+
+/// Offers a dialed socket to the member `expected`.
+pub(crate) async fn offer(
+    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+    own: Identity,
+    expected: NodeId,
+) -> Result<(), HandshakeError> {
+    stream.write_all(&opening([OFFER, 0], [own.cluster_id, own.member_id.0, own.boot, expected.0, 0])).await?;
+    read_acceptance(stream, own.cluster_id, expected).await.map(|_boot| ())
+}
+
+/// Reads the acceptor's message. Returns the acceptor's boot number if it is the expected member, and accepts.
+async fn read_acceptance(
+    stream: &mut (impl AsyncRead + Unpin),
+    cluster_id: u64,
+    expected: NodeId,
+) -> Result<u64, HandshakeError> {
     let Answer { identity, refusal, removed } = Answer::read(stream).await?;
+    let called = identity.cluster_id == cluster_id && identity.member_id == expected;
     if let Some(reason) = refusal {
         // A removal from the cluster counts only if the member says it that this one wanted to reach.
-        let called = identity.cluster_id == hello.identity.cluster_id && identity.member_id == hello.expected;
         return Err(HandshakeError::Refused { reason, removed: removed && called });
     }
-    if identity.cluster_id != hello.identity.cluster_id || identity.member_id != hello.expected {
+    if !called {
         return Err(HandshakeError::Damaged("a different node is responding at the peer's address"));
     }
     Ok(identity.boot)
@@ -419,7 +444,7 @@ mod tests {
 
     #[tokio::test]
     async fn what_this_version_does_not_know_is_refused() {
-        for kind in [[0, 2], [2, 1], [3, 0]] {
+        for kind in [[0, 2], [2, 1], [3, 1], [4, 0]] {
             let error = Opening::read(&mut &opening(kind, [0; 5])[..]).await.unwrap_err();
             assert_eq!(error.to_string(), "invalid peer handshake: unknown connection class", "{kind:?}");
         }

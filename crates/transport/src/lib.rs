@@ -55,6 +55,9 @@
 //! with a handshake, in which both sides send the IDs of their cluster, member and process (`docs/internals/formats/peer.md`). A
 //! member that does not belong to the cluster is refused, with a reason that helps its operator.
 //!
+//! It is enough if one member of each pair can reach the other. A member behind NAT or a firewall opens spare sockets,
+//! through which its peers dial it with the usual handshake and certificate checks.
+//!
 //! # Guarantees
 //!
 //! - While a connection is open, the frames of one class arrive in order, and each at most once. A frame can be lost at
@@ -103,6 +106,8 @@ mod listener;
 #[cfg(unix)]
 mod member_list;
 #[cfg(unix)]
+mod offers;
+#[cfg(unix)]
 mod options;
 #[cfg(unix)]
 mod peer;
@@ -111,6 +116,8 @@ mod pending;
 mod received;
 #[cfg(unix)]
 mod report;
+#[cfg(unix)]
+mod reverse;
 #[cfg(unix)]
 mod screening;
 #[cfg(unix)]

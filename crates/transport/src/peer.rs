@@ -9,9 +9,11 @@
 //!   traffic. One for snapshots does not, because its handshake may have been running when the peer died.
 
 use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
 use kontiki_raft::NodeId;
-use tokio::sync::oneshot;
+use kontiki_tls::PlainSocket;
+use tokio::sync::{Notify, oneshot};
 use tokio::task::{AbortHandle, JoinHandle};
 
 use crate::codec::batch::runs;
@@ -19,6 +21,7 @@ use crate::frame::{Class, Frame};
 use crate::handshake::Hello;
 use crate::link::{Link, Writer};
 use crate::listener::Origin;
+use crate::offers::{Offers, Route};
 use crate::options::Options;
 use crate::received::Received;
 use crate::report::{Reporter, WarnLimit, lock};
@@ -34,6 +37,9 @@ pub(crate) struct Peer {
     pub(crate) counters: Counters,
     /// Limits the warnings about dialing it.
     pub(crate) warnings: WarnLimit,
+    pub(crate) offers: Offers,
+    /// Signals that a dialed connection has opened, or an accepted one has ended.
+    changed: Notify,
     links: [Link; 2],
     addresses: Mutex<Vec<String>>,
     /// The addresses that the peer itself has sent.
@@ -61,6 +67,9 @@ struct Accepted {
     number: u64,
     boot: u64,
     sequence: u64,
+    route: Route,
+    /// When bytes last arrived.
+    last_read: Instant,
     _task: Task,
 }
 
@@ -85,6 +94,8 @@ impl Peer {
             id,
             counters: Counters::default(),
             warnings: WarnLimit::default(),
+            offers: Offers::default(),
+            changed: Notify::new(),
             links: Class::ALL.map(|class| Link::new(class, options.queue_bytes_max(class))),
             addresses: Mutex::new(addresses),
             told: Mutex::default(),
@@ -107,6 +118,39 @@ impl Peer {
     /// True if a connection that the peer dialed is open.
     pub(crate) fn is_heard(&self) -> bool {
         lock(&self.state).accepted.iter().any(Option::is_some)
+    }
+
+    /// True if the peer's process with this boot number has a consensus connection to this member.
+    pub(crate) fn is_connected_as(&self, boot: u64) -> bool {
+        lock(&self.state).accepted[Class::Consensus.slot()].as_ref().is_some_and(|accepted| accepted.boot == boot)
+    }
+
+    /// True if this member reaches the peer, but lacks a direct connection from it. A connection that has been silent
+    /// for `silence_max` does not count: a firewall that drops packets also drops the one that closes the connection.
+    pub(crate) fn cannot_connect_back(&self, silence_max: Duration) -> bool {
+        let works = |accepted: &Accepted| accepted.route == Route::Direct && accepted.last_read.elapsed() < silence_max;
+        let connects_back = lock(&self.state).accepted.iter().all(|accepted| accepted.as_ref().is_some_and(works));
+        !connects_back && self.link(Class::Consensus).is_connected()
+    }
+
+    /// Returns when [`Peer::cannot_connect_back`] may have become true.
+    pub(crate) async fn connections_changed(&self) {
+        self.changed.notified().await;
+    }
+
+    /// The peer has offered a socket.
+    pub(crate) fn offered(&self, socket: PlainSocket) {
+        let is_first = !self.offers.are_active();
+        self.offers.put(socket);
+        // Every dial causes another offer, so later offers must not shorten the pause after a failed dial.
+        if is_first {
+            self.links.iter().for_each(Link::redial_now);
+        }
+    }
+
+    /// The source of sockets for dialing the peer by this route. `None` if this member opens them.
+    pub(crate) fn sockets_for(&self, route: Route) -> Option<&Offers> {
+        (route == Route::Reverse).then_some(&self.offers)
     }
 
     /// True if the layer above knows the peer at this address. An address that only the peer itself has sent does not
@@ -170,6 +214,7 @@ impl Peer {
         let ended = self.link(class).attach(stream, boot);
         if class == Class::Consensus {
             self.warnings.reset();
+            self.changed.notify_one();
             self.reporter.deliver(vec![Received::Connected(self.id)]);
         }
         Some(ended)
@@ -184,6 +229,7 @@ impl Peer {
         &self,
         hello: &Hello,
         address: Origin,
+        route: Route,
         receive: impl FnOnce(u64) -> Task,
     ) -> Result<(), String> {
         let mut state = lock(&self.state);
@@ -200,8 +246,14 @@ impl Peer {
         self.meet(&mut state, boot, hello.class);
         state.accepted_count += 1;
         let number = state.accepted_count;
-        state.accepted[hello.class.slot()] =
-            Some(Accepted { number, boot, sequence: hello.sequence, _task: receive(number) });
+        state.accepted[hello.class.slot()] = Some(Accepted {
+            number,
+            boot,
+            sequence: hello.sequence,
+            route,
+            last_read: Instant::now(),
+            _task: receive(number),
+        });
         for link in &self.links {
             link.redial_now();
         }
@@ -211,8 +263,11 @@ impl Peer {
     /// Delivers frames from an accepted connection. Returns false, and delivers nothing, if the connection is no longer
     /// current.
     pub(crate) fn deliver(&self, class: Class, number: u64, batch: Vec<Received>) -> bool {
-        let state = lock(&self.state);
+        let mut state = lock(&self.state);
         let counts = state.is_current(class, number);
+        if counts && let Some(accepted) = &mut state.accepted[class.slot()] {
+            accepted.last_read = Instant::now();
+        }
         if counts && !batch.is_empty() {
             self.counters.frames_received.add(batch.len() as u64);
             self.reporter.deliver(batch);
@@ -227,6 +282,10 @@ impl Peer {
             return;
         }
         let ended = state.accepted[class.slot()].take();
+        self.changed.notify_one();
+        if class == Class::Consensus {
+            self.offers.clear();
+        }
         if let Some(ended) = ended.filter(|_| lost && class == Class::Consensus) {
             self.suspect(&mut state, Some(ended.boot));
         }
@@ -256,6 +315,7 @@ impl Peer {
         let mut state = lock(&self.state);
         state.closed = true;
         state.dialers.clear();
+        self.offers.clear();
         state.accepted = [None, None];
         for link in &self.links {
             link.detach();
@@ -288,6 +348,7 @@ impl Peer {
             // The former process died unnoticed, for example during a network failure. If it was the leader, it is no
             // longer.
             self.suspect(state, None);
+            self.offers.clear();
             for accepted in &mut state.accepted {
                 if accepted.as_ref().is_some_and(|accepted| accepted.boot != boot) {
                     *accepted = None;

@@ -14,6 +14,14 @@ pub(crate) enum Stream {
 }
 
 impl Stream {
+    /// The socket, without its TLS session.
+    pub(crate) fn into_plain(self) -> PlainSocket {
+        match self {
+            Stream::Plain(plain) => plain,
+            Stream::Tls(tls) => tls.into_plain(),
+        }
+    }
+
     pub(crate) fn try_write_vectored(&self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
         match self {
             Stream::Plain(plain) => plain.try_write_vectored(slices),

@@ -17,16 +17,18 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
 use crate::accept;
-use crate::connect::Dialer;
+use crate::connect::{Dialed, Dialer};
 use crate::dial;
 use crate::frame::{Class, Frame};
 use crate::handshake::Hello;
 use crate::link::Writer;
 use crate::listener::{Address, Listener, Listening, Origin};
 use crate::member_list::{AskError, AskFailure, Tell, ask_status_on};
+use crate::offers::Route;
 use crate::options::{Identity, Options};
 use crate::peer::{Peer, Task};
 use crate::report::{Deliver, Reporter, Tend, WarnLimit, lock};
+use crate::reverse;
 use crate::screening::{Screening, Stranger};
 use crate::search;
 use crate::statistics::PeerStatistics;
@@ -50,6 +52,8 @@ pub(crate) struct TransportState {
     pub(crate) options: Options,
     /// Opens TLS connections.
     pub(crate) connector: Option<Arc<Connector>>,
+    /// The TLS settings of each listener.
+    pub(crate) listener_tls: Vec<Option<Arc<Acceptor>>>,
     pub(crate) reporter: Arc<Reporter>,
     /// Limits the warnings about refused connections.
     pub(crate) warnings: WarnLimit,
@@ -98,6 +102,7 @@ impl Transport {
             identity,
             options,
             connector,
+            listener_tls: listeners.iter().map(|(_, tls)| tls.clone()).collect(),
             reporter: Arc::new(Reporter::new(deliver)),
             warnings: WarnLimit::default(),
             runtime,
@@ -233,13 +238,14 @@ impl Transport {
     #[doc(hidden)]
     pub async fn ask_status(&self, id: NodeId, time_limit: Duration) -> Result<Option<Bytes>, AskFailure> {
         let mut attempts = JoinSet::new();
-        for address in self.shared.peer(id).map(|peer| peer.addresses()).unwrap_or_default() {
-            let shared = Arc::clone(&self.shared);
-            attempts.spawn(timeout(time_limit, async move {
-                let dialer = Dialer::new(shared.connector.as_deref(), shared.local_address());
-                let stream = dialer.connect(&address, time_limit).await?;
-                ask_status_on(stream, (shared.identity.cluster_id, id)).await
-            }));
+        if let Some(peer) = self.shared.peer(id) {
+            let reverse = peer.offers.are_active().then_some(Route::Reverse);
+            for route in [Route::Direct].into_iter().chain(reverse) {
+                for address in peer.addresses() {
+                    let asking = ask_status_at(self.shared.clone(), peer.clone(), route, address, time_limit);
+                    attempts.spawn(timeout(time_limit, asking));
+                }
+            }
         }
         let mut error = AskError::Timeout(time_limit).into();
         while let Some(attempt) = attempts.join_next().await {
@@ -356,7 +362,12 @@ impl TransportState {
     fn start_peer(self: &Arc<TransportState>, id: NodeId, addresses: Vec<String>) -> Arc<Peer> {
         let peer = Arc::new(Peer::new(id, addresses, &self.options, self.reporter.clone()));
         let dialer = |class| self.runtime.spawn(dial::keep_connected(self.clone(), peer.clone(), class));
-        peer.keep(Class::ALL.map(|class| Task::new(&dialer(class))).into());
+        let mut tasks = Vec::from(Class::ALL.map(|class| Task::new(&dialer(class))));
+        // A member without a listener is not meant to accept connections, and has no TLS settings for them.
+        if !self.listener_tls.is_empty() {
+            tasks.push(Task::new(&self.runtime.spawn(reverse::keep_offering(self.clone(), peer.clone()))));
+        }
+        peer.keep(tasks);
         peer
     }
 
@@ -412,6 +423,21 @@ impl TransportState {
         if self.warnings.is_due() {
             tracing::warn!(%address, %reason, "rejected a connection to the peer port");
         }
+    }
+}
+
+async fn ask_status_at(
+    shared: Arc<TransportState>,
+    peer: Arc<Peer>,
+    route: Route,
+    address: String,
+    time_limit: Duration,
+) -> Result<Option<Bytes>, AskFailure> {
+    let dialer = Dialer::new(shared.connector.as_deref(), shared.local_address());
+    let expected = (shared.identity.cluster_id, peer.id);
+    match dialer.dial_through(peer.sockets_for(route), &address, time_limit).await.map_err(AskError::from)? {
+        Dialed::Plain(stream) => ask_status_on(stream, expected).await,
+        Dialed::Tls(stream) => ask_status_on(stream, expected).await,
     }
 }
 

@@ -7,5 +7,6 @@ mod common;
 #[path = "../../../testing/effort.rs"]
 mod effort;
 mod members;
+mod reverse;
 mod secure;
 mod strangers;

@@ -16,7 +16,7 @@ use tokio::sync::mpsc::unbounded_channel;
 use tokio::time::timeout;
 
 /// A member whose port requires TLS, and which dials with the same settings.
-fn start(id: u64, port: std::net::TcpListener, files: TlsFiles, peers: &[(u64, SocketAddr)]) -> Member {
+pub fn start(id: u64, port: std::net::TcpListener, files: TlsFiles, peers: &[(u64, SocketAddr)]) -> Member {
     let (sender, events) = unbounded_channel();
     let peers = peers.iter().map(|(id, address)| (NodeId(*id), vec![format!("https://{address}")])).collect();
     let deliver = Arc::new(move |batch: Vec<Received>| batch.into_iter().for_each(|event| drop(sender.send(event))));

@@ -13,6 +13,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
 const CONSENSUS: u8 = 0;
+const OFFER: u8 = 3;
 const ANSWER_BYTES: usize = 44;
 const HELLO_BYTES: usize = 56;
 
@@ -42,9 +43,15 @@ async fn dial_as_member_2(address: SocketAddr, boot: u64, sequence: u64) -> (Tcp
 
 /// Accepts member 1 on a listener in place of member 2. Returns the class of the connection.
 async fn accept_as_member_2(listener: &TcpListener) -> (TcpStream, u8) {
-    let (mut stream, _) = timeout(LIMIT, listener.accept()).await.unwrap().unwrap();
     let mut hello = [0; HELLO_BYTES];
-    stream.read_exact(&mut hello).await.unwrap();
+    // Like a release without reverse connections, this member closes the sockets that it is offered.
+    let mut stream = loop {
+        let (mut stream, _) = timeout(LIMIT, listener.accept()).await.unwrap().unwrap();
+        stream.read_exact(&mut hello).await.unwrap();
+        if hello[10] != OFFER {
+            break stream;
+        }
+    };
     let mut answer = BytesMut::from(&b"kontiki\n"[..]);
     answer.put_u16_le(4);
     answer.put_slice(&[0, 0]);
@@ -327,4 +334,32 @@ async fn the_round_trip_of_a_ping_is_measured() {
     // The beginning of a frame that is longer than a pong is enough to close the connection.
     stream.write_all(&bytes_of([call(1, 1000)])[..8]).await.unwrap();
     closed(&mut stream).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_the_connected_process_may_offer_a_socket() {
+    let (_member, address) = member_1();
+    let (_consensus, accepted) = dial_as_member_2(address, 0x22, 1).await;
+    accepted.unwrap();
+    for (member, boot, expected, result) in [(2, 0x23, 1, 1), (3, 0x22, 1, 1), (2, 0x22, 4, 1), (2, 0x22, 1, 0)] {
+        let mut stream = TcpStream::connect(address).await.unwrap();
+        stream.write_all(&hello(OFFER, member, boot, expected, 0)).await.unwrap();
+        let mut answer = [0; ANSWER_BYTES];
+        stream.read_exact(&mut answer).await.unwrap();
+        assert_eq!(answer[10], result, "member {member}, boot {boot}, for {expected}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_peer_that_closes_offered_sockets_stays_connected() {
+    let (member, theirs) = member_1_dialing(Options { ping_interval: 10 * LIMIT, ..Options::default() }).await;
+    let _connections = accept_consensus_as_member_2(&theirs).await;
+    for _ in 0..2 {
+        let (mut stream, _) = timeout(LIMIT, theirs.accept()).await.unwrap().unwrap();
+        let mut offer = [0; HELLO_BYTES];
+        stream.read_exact(&mut offer).await.unwrap();
+        assert_eq!(offer[..], hello(OFFER, 1, 0x11, 2, 0)[..]);
+    }
+    assert!(member.statistics(2).connected);
+    assert_eq!(member.statistics(2).disconnects, 0);
 }

@@ -60,7 +60,7 @@ impl Rig {
         let identity = Identity { cluster_id: 1, member_id: PEER, boot };
         let hello = Hello { identity, expected: NodeId(1), sequence, class };
         let mut reads = None;
-        self.peer.accept(&hello, LOCAL, |number| {
+        self.peer.accept(&hello, LOCAL, Route::Direct, |number| {
             let task = tokio::spawn(std::future::pending());
             let aborts = Task::new(&task);
             reads = Some((number, task));
@@ -259,4 +259,18 @@ async fn a_read_without_a_whole_frame_wakes_nobody() {
     let rig = Rig { peer: Peer::new(PEER, Vec::new(), &Options::default(), reporter), news: Arc::default() };
     let (number, _task) = rig.accept(Class::Consensus, 1, 1).unwrap();
     assert!(rig.peer.deliver(Class::Consensus, number, Vec::new()));
+}
+
+#[tokio::test]
+async fn a_peer_needs_offers_while_its_connections_are_missing_or_silent() {
+    let hour = Duration::from_secs(3600);
+    let rig = rig();
+    assert!(!rig.peer.cannot_connect_back(hour), "the peer may be down");
+    let _dialed = rig.dial(Class::Consensus, 1);
+    for class in Class::ALL {
+        assert!(rig.peer.cannot_connect_back(hour));
+        drop(rig.accept(class, 1, 1).unwrap());
+    }
+    assert!(!rig.peer.cannot_connect_back(hour));
+    assert!(rig.peer.cannot_connect_back(Duration::ZERO));
 }

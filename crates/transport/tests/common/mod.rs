@@ -149,7 +149,7 @@ pub async fn cluster(count: u64) -> (Vec<Member>, Vec<SocketAddr>) {
 
 impl Member {
     /// Waits until the connection for snapshots is open as well.
-    async fn snapshots_arrive(&self, peer: u64) {
+    pub async fn snapshots_arrive(&self, peer: u64) {
         until("snapshots leave", || {
             let before = self.statistics(peer).frames_sent;
             self.send(peer, vec![chunk(u64::MAX, 0)]);
