@@ -80,3 +80,37 @@ async fn a_node_that_ran_alone_takes_no_commands_once_it_is_added() {
     })
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_was_bootstrapped_without_peers_cannot_remove_the_other_initial_members() {
+    let dir = tempfile::tempdir().unwrap();
+    let stray = start(member(dir.path(), &Network::new([NodeId(3)]), 3)).await;
+    assert_eq!(add(&stray.group(GROUP), 7).await, Ok(7));
+    stray.shutdown().await;
+
+    let network = Network::new([1, 2, 3].map(NodeId));
+    let stray = [start(member(dir.path(), &network, 3)).await];
+    leader(&stray).await;
+    let first = start(member(dir.path(), &network, 1)).await;
+    // For some elections, the misconfigured node is the only one that responds.
+    tokio::time::sleep(3 * quick().election_timeout).await;
+    assert!(!first.group(GROUP).status().unwrap().excluded);
+
+    let second = start(member(dir.path(), &network, 2)).await;
+    assert_eq!(add(&first.group(GROUP), 1).await, Ok(1));
+    assert_eq!(sum(&second.group(GROUP)).await, Ok(1));
+    let group = stray[0].group(GROUP);
+    until("the stray node notices", || group.conflict().unwrap().is_some_and(|conflict| conflict.isolated)).await;
+    assert!(matches!(sum(&group).await, Err(Error::OtherHistory(_))));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_initial_member_that_was_removed_before_its_first_start_learns_of_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let network = Network::new([1, 2, 3].map(NodeId));
+    let nodes = [start(member(dir.path(), &network, 1)).await, start(member(dir.path(), &network, 2)).await];
+    assert_eq!(add(&nodes[0].group(GROUP), 1).await, Ok(1));
+    nodes[0].group(GROUP).remove(NodeId(3)).await.unwrap();
+    let late = start(member(dir.path(), &network, 3)).await;
+    until("it knows", || late.group(GROUP).status().unwrap().excluded).await;
+}

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use kontiki_log::Log;
 use kontiki_raft::planted::planted;
-use kontiki_raft::{Body, Configuration, GroupId, Incarnation, Index, Message, Node, NodeId, RoleKind};
+use kontiki_raft::{Body, Configuration, Exclusion, GroupId, Incarnation, Index, Message, Node, NodeId, RoleKind};
 use kontiki_transport::Frame;
 use kontiki_world::Disk;
 
@@ -61,6 +61,8 @@ struct Record {
     blames: Option<NodeId>,
     /// True if it has sent frames of its own, not only responses, and so counts this replica among its members.
     has_called: bool,
+    /// True if it has said that this replica is not a member.
+    denies_membership: bool,
     next_question: Duration,
     renewed: Duration,
 }
@@ -112,6 +114,19 @@ impl Own<'_> {
                 self.decide_on_unknown_incarnation(id, from, frame, record.and_then(|record| record.lineage.as_ref()))
             }
         }
+    }
+
+    /// True if a frame says that this replica was removed, and nothing shows that the sender belongs to the same group.
+    /// That is the case until a leader has recorded the first incarnations: the sender may just as well have been
+    /// bootstrapped with a different list of initial members.
+    fn is_unproven_removal(&self, id: NodeId, from: NodeId, frame: &Frame) -> bool {
+        let (Some(node), Frame::Raft { message, .. }) = (self.node, frame) else { return false };
+        matches!(message.body, Body::Excluded(Exclusion::Removed { .. }))
+            && matches!(self.guard, HistoryGuard::Full { .. })
+            && self.disk.is_some()
+            && self.members.is_voter(id)
+            && node.leader() != Some(from)
+            && self.members.attributes.iter().all(|(_, attributes)| attributes.incarnation.is_none())
     }
 
     /// The index at which a frame from a member of the same bootstrap contradicts this replica.
@@ -265,6 +280,26 @@ impl<S: StateMachine> Engine<S> {
             let record = records.entry((group, from)).or_default();
             if record.disk != message.incarnation {
                 *record = Record { disk: message.incarnation, renewed: now, ..Record::default() };
+            }
+        }
+        if let Frame::Raft { message, .. } = frame
+            && own.is_unproven_removal(id, from, frame)
+        {
+            let record = records.entry((group, from)).or_default();
+            record.disk = message.incarnation;
+            record.renewed = now;
+            if !std::mem::replace(&mut record.denies_membership, true) {
+                tracing::warn!(
+                    group = group.0,
+                    peer = %from,
+                    "a peer does not list this node as a member: either the two were bootstrapped with different \
+                     initial members, or this node was removed before it first started"
+                );
+            }
+            // The notice counts only once the remaining initial members are too few to elect a leader.
+            let denies = |voter: &&NodeId| records.get(&(group, **voter)).is_some_and(|it| it.denies_membership);
+            if 2 * own.members.voters.iter().filter(denies).count() < own.members.voters.len() {
+                return false;
             }
         }
         let passes = match own.decide(id, from, frame, records.get(&(group, from))) {
