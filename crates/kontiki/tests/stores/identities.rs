@@ -263,3 +263,34 @@ async fn a_replica_that_has_returned_stays_a_voter_although_its_store_starts_lon
     }
     assert_eq!(range().await, before);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_store_of_a_new_cluster_waits_until_the_old_cluster_gives_up_its_address() {
+    let mut old = Store::ready(&[]);
+    let mut reused = Store::ready(&[&old.join()]);
+    reused.end(Signal::KILL);
+    std::fs::remove_dir_all(reused.data_dir()).unwrap();
+    let mut new = Store::new();
+    reused.start(&[&new.join()]);
+    reused.until_logged("is no longer at this address");
+    new.start(&[]);
+    new.until_ready();
+    old.end(Signal::KILL);
+    reused.until_ready();
+    assert_eq!(status(&client(&[new], None)).await.stores.len(), 2);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_store_that_can_only_connect_out_receives_replicas_and_votes() {
+    let first = Store::ready(&[]);
+    client(std::slice::from_ref(&first), None).raw(Space::Plain).put("key", "value").await.unwrap();
+    let second = Store::ready(&[&first.join()]);
+    let unreachable = format!("--peer-advertise={}", Store::new().peer_address);
+    let hidden = Store::ready(&[&first.join(), &unreachable]);
+    let mut stores = [first, second, hidden];
+    until_voters(&client(&stores, None), &[1, 2, 3]).await;
+    stores[0].end(Signal::KILL);
+    let raw = client(&stores[1..], None).raw(Space::Plain);
+    raw.put("later", "value").await.unwrap();
+    assert_eq!(raw.get("key").await.unwrap().unwrap(), "value");
+}

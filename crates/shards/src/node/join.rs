@@ -71,7 +71,14 @@ impl Applicant<'_> {
         };
         let cluster = status.cluster;
         if let Some(claim) = self.claim.as_ref().filter(|claim| claim.cluster != cluster) {
-            return Err(refused(format!("--join points to cluster {cluster}, but {}", claim.explain())));
+            // The other cluster may be an old one whose stores are being replaced one by one.
+            let Claim { cluster: other, store, address } = claim;
+            return Err(Setback::Wait(format!(
+                "--join points to cluster {cluster}, but cluster {other} is still connecting from {address} to reach \
+                 its store {store} at this address. This store joins once that cluster has been stopped or has \
+                 removed store {store}. If this store was meant to be store {store}, stop it, and correct --data-dir \
+                 and --join"
+            )));
         }
         // The same token gets the same ID, so a crash after the request leaves no store behind that never runs.
         let token = begun.as_ref().filter(|begun| begun.cluster == cluster).map_or_else(entropy, |begun| begun.token);
