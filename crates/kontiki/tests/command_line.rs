@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use kontiki_api::rpc::{PutRequest, RangeRequest};
 
-use crate::support::{self, Cluster, eventually, http_get, run};
+use crate::support::{self, Cluster, http_get, run};
 
 /// Starts the server with invalid flags, and returns its error message.
 fn refused(arguments: &[&str]) -> String {
@@ -297,17 +297,14 @@ async fn members_that_disagree_on_their_cluster_say_so_and_can_be_corrected() {
         };
         cluster.add_flag(1, flag);
         (0..2).for_each(|index| cluster.spawn(index));
-        // The member that is refused first ends. The other one then has nobody that could refuse it.
-        let first = eventually(|| {
-            let ended = (0..2).find(|index| cluster.exited(*index).is_some());
-            ended.ok_or_else(|| format!("nobody is refused: {}{}", cluster.log(0), cluster.log(1)))
-        });
-        let text = refusal(&mut cluster, first).await;
-        assert!(text.contains("the members' configurations disagree"), "{text}");
-        assert!(text.contains("cluster id mismatch"), "{text}");
-        cluster.kill(1 - first);
+        for index in 0..2 {
+            cluster.wait_logged(index, "waiting for a quorum of the initial members").await;
+            assert!(cluster.log(index).contains("cluster id mismatch"), "{}", cluster.log(index));
+        }
+        // Only the misconfigured member needs a restart.
+        cluster.kill(1);
         cluster.set_flags(1, right);
-        (0..2).for_each(|index| cluster.spawn(index));
+        cluster.spawn(1);
         cluster.wait_ready(1).await;
         assert!(cluster.log(1).contains("never joined a cluster"), "{}", cluster.log(1));
     }

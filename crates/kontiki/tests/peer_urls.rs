@@ -1,9 +1,12 @@
-//! Peer URLs: changes to `https` while the cluster runs, and Unix sockets.
+//! Peer URLs: changes to `https` while the cluster runs, Unix sockets, unreachable URLs, and URLs of other clusters.
+
+use std::process::Command;
+use std::time::Duration;
 
 use kontiki_api::rpc::cluster_client::ClusterClient;
-use kontiki_api::rpc::{MemberAddRequest, MemberListRequest, MemberUpdateRequest, PutRequest};
+use kontiki_api::rpc::{MemberAddRequest, MemberListRequest, MemberRemoveRequest, MemberUpdateRequest, PutRequest};
 
-use crate::support::{Cluster, wait_for};
+use crate::support::{Cluster, free_ports, run, wait_for};
 
 /// Gives a member an `https` URL, first in the cluster's list of members and then in its flags, and starts it again.
 async fn move_to_https(cluster: &mut Cluster, at: usize) {
@@ -85,4 +88,82 @@ async fn only_a_member_that_is_alone_runs_without_its_socket() {
     cluster.spawn(0);
     assert!(!cluster.ended(0).await.success());
     assert!(cluster.log(0).lines().last().unwrap().contains("cannot be opened"), "{}", cluster.log(0));
+}
+
+async fn member_id(cluster: &Cluster, at: usize) -> u64 {
+    wait_for(async || cluster.status(at).await.ok_or_else(|| cluster.log(at))).await.header.unwrap().member_id
+}
+
+/// Repeats a command of `kontiki ctl` until it succeeds.
+async fn ctl(cluster: &Cluster, words: &[&str]) {
+    let endpoints = format!("--endpoints={}", cluster.endpoints().join(","));
+    wait_for(async || {
+        let (status, output, error) = run(cluster.directory(), &[&["ctl", &endpoints], words].concat());
+        if status.success() { Ok(()) } else { Err(output + &error) }
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_can_only_connect_out_serves_leads_and_votes() {
+    let mut cluster = Cluster::prepare(3, &[]);
+    cluster.add_flag(2, format!("--listen-peer-urls=http://127.0.0.1:{}", free_ports(1)[0]));
+    cluster.start_all().await;
+    put(&cluster, 2, "serves").await;
+    ctl(&cluster, &["move-leader", &format!("{:x}", member_id(&cluster, 2).await)]).await;
+    put(&cluster, 0, "leads").await;
+    ctl(&cluster, &["status"]).await;
+    cluster.kill(0);
+    cluster.kill(2);
+    cluster.start_member(2).await;
+    put(&cluster, 1, "votes").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_cluster_is_rolled_over_an_old_one() {
+    let mut cluster = Cluster::start(3, &[]).await;
+    put(&cluster, 0, "old").await;
+    for at in 0..3 {
+        cluster.kill(at);
+        std::fs::remove_dir_all(cluster.data_dir(at)).unwrap();
+        cluster.add_flag(at, "--initial-cluster-token=new".to_owned());
+        cluster.spawn(at);
+        if at == 0 {
+            cluster.wait_logged(0, "waiting for a quorum of the initial members").await;
+            put(&cluster, 1, "the old cluster still serves").await;
+        }
+    }
+    for at in 0..3 {
+        put(&cluster, at, "new").await;
+    }
+    ctl(&cluster, &["status"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn forced_clones_keep_serving_when_the_original_removes_their_member() {
+    let mut original = Cluster::start(3, &[]).await;
+    put(&original, 0, "original").await;
+    let id = member_id(&original, 0).await;
+    assert!(original.terminate(0).await.success());
+    let [mut early, mut late] = [(); 2].map(|()| {
+        let clone = Cluster::prepare(1, &["--force-new-cluster"]);
+        let copied = Command::new("cp").arg("-a").arg(original.data_dir(0)).arg(clone.data_dir(0)).status();
+        assert!(copied.unwrap().success());
+        clone
+    });
+    original.start_member(0).await;
+    early.start_member(0).await;
+
+    let mut client = ClusterClient::new(original.channel(1));
+    wait_for(async || client.member_remove(MemberRemoveRequest { id }).await.map_err(|error| error.to_string())).await;
+    original.ended(0).await;
+    late.start_member(0).await;
+    tokio::time::sleep(Duration::from_secs(3)).await; // longer than the interval at which former peers are probed
+    for clone in [&early, &late] {
+        clone.wait_logged(0, "continuing as an independent clone").await;
+        put(clone, 0, "clone").await;
+        let log = clone.log(0);
+        assert!(!log.contains("stopped serving") && !log.contains("connected to peer"), "{log}");
+    }
+    put(&original, 1, "original").await;
 }

@@ -125,7 +125,7 @@ pub enum StopReason {
         /// Its data directory.
         dir: PathBuf,
     },
-    /// The members were started with different flags, or etcd runs at the address of one of them.
+    /// This member tried to bootstrap a cluster although it was added to a running one, or etcd runs at a peer's address.
     #[error("{}", no_cluster(address, reason))]
     Disagreement {
         /// The peer.

@@ -12,7 +12,7 @@ use kontiki_log::{Contents, Finding, Log};
 use kontiki_raft::{Configuration, NodeId};
 use kontiki_transport::{Identity as PeerIdentity, Options as TransportOptions, Received, Tend, Transport};
 use kontiki_world::{DirectoryLock, Disk, RealDisk};
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 
 use crate::auth;
 use crate::data_dir::{self, Identity, LineageFile, Paths, StateDir, log_identity};
@@ -31,6 +31,7 @@ use crate::watch::Hub;
 use self::claim::StartedMarker;
 use self::flags::FirstFlags;
 use self::join::{JOIN_TIMEOUT, Joined};
+use self::rejections::Rejection;
 use crate::mailbox::SoleGroup;
 use crate::tenants::{self, Router};
 
@@ -41,10 +42,7 @@ mod force;
 pub(crate) mod former_peers;
 mod join;
 pub(crate) mod logged_urls;
-
-/// Advice for an operator who has added a member but starts it as if it founded a cluster.
-const ADDED: &str =
-    "a member that was added to a running cluster must be started with --initial-cluster-state=existing";
+mod rejections;
 
 impl Store {
     /// Starts a member. Must be called in a tokio runtime. Connections and tasks run there, and the engine has its own
@@ -366,14 +364,16 @@ impl Opened {
     fn run(mut self, dialing: Dialing) -> Result<Store, StartError> {
         let inbox: Arc<Inbox<StoreMachine>> = Arc::default();
         let (tell_verdict, verdicts) = watch::channel(String::new());
+        let (tell_rejection, rejections) = mpsc::channel(rejections::QUEUED_MAX);
         let router = Arc::new(Router::default());
-        let transport = self.connect(inbox.clone(), router.clone(), &dialing, tell_verdict)?;
+        let transport = self.connect(inbox.clone(), router.clone(), &dialing, tell_verdict, tell_rejection)?;
         let template = tenants::Template::of(&self.options);
         let removed = StopReason::Removed { member: self.identity.member_id, dir: self.options.data_dir.clone() };
         let (stopped, clock, data_dir) =
             (self.link.clone(), self.environment.clock.clone(), self.options.data_dir.clone());
         let flags = FirstFlags::of(&self.options);
         let founders = self.other_founders();
+        let advertised = self.options.advertise_peer_urls.clone();
         let has_listed_others = self.options.given.initial_cluster && self.options.initial_cluster.len() > 1;
         let paths = Paths::of(&self.options);
         let parts = self.assemble_with_lineage(transport.clone(), inbox);
@@ -384,6 +384,7 @@ impl Opened {
             tasks.push(Box::pin(former_peers::watch(
                 store.clone(),
                 former,
+                advertised,
                 dialing.clone(),
                 paths.clone(),
                 lock.clone(),
@@ -396,6 +397,7 @@ impl Opened {
         tasks.push(Box::pin(upkeep::foreign_members::follow(store.clone(), transport.strangers(), has_listed_others)));
         tasks.push(Box::pin(upkeep::foreign_members::appeal(store.clone(), verdicts, removed)));
         tasks.push(Box::pin(flags.tell_ignored(store.clone())));
+        tasks.push(Box::pin(rejections::review(store.clone(), rejections, dialing.clone())));
         tasks.push(Box::pin(etcd_probe::yield_to_etcd(store.clone(), founders, dialing)));
         let told = Arc::downgrade(&store.0); // weak, because the store holds the transport
         let tell = move || told.upgrade().map(|parts| Store::of(parts).tell_members()).unwrap_or_default();
@@ -431,6 +433,7 @@ impl Opened {
         router: Arc<Router>,
         dialing: &Dialing,
         verdicts: watch::Sender<String>,
+        rejections: mpsc::Sender<Rejection>,
     ) -> Result<Arc<Transport>, StartError> {
         let own = PeerIdentity {
             cluster_id: self.identity.cluster_id,
@@ -447,18 +450,14 @@ impl Opened {
             peers.iter().map(|(id, urls)| (NodeId(*id), addresses(urls, *id))).collect();
         let own_addresses = addresses(&self.options.advertise_peer_urls, own.member_id.0);
         let fresh = self.is_fresh();
-        let link = self.link.clone();
         let deliver = Arc::new(move |received: Vec<Received>| {
             for news in &received {
                 match news {
                     Received::Refused { removed: true, address, .. } => {
                         drop(verdicts.send_replace(address.to_string()))
                     }
-                    // The cluster has never had a leader, and a peer refuses this member, so they were started with
-                    // different flags. As in etcd, that ends the process. In a running cluster it is only logged.
-                    Received::Refused { address, reason, .. } if fresh && link.leadership.borrow().term == 0 => {
-                        let reason = format!("{reason}; {ADDED}");
-                        link.fail(StopReason::Disagreement { address: address.to_string(), reason });
+                    Received::Refused { address, reason, .. } if fresh => {
+                        drop(rejections.try_send(Rejection { address: address.clone(), reason: reason.clone() }));
                     }
                     _ => {}
                 }

@@ -2,6 +2,9 @@
 //!
 //! Those that still count on it call it, and are told that they were removed. But they do not call if they had removed it before,
 //! or were forced, too. Two clusters would then serve under one ID. So it asks them, until it has new members.
+//!
+//! A forced copy at another address is a *clone*. Clients do not confuse a clone with the original cluster, so the
+//! original's membership says nothing about the clone, which stops asking.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -13,8 +16,8 @@ use kontiki_world::{DirectoryLock, Disk};
 use crate::data_dir::{Identity, Paths, read_text, replace_text};
 use crate::environment::Dialing;
 use crate::link::{ConflictSource, Link};
-use crate::membership::MemberList;
 use crate::membership::member_list::ReceivedList;
+use crate::membership::{MemberList, Resolved};
 use crate::status::{Conflict, HISTORY_CONFLICT};
 use crate::store::Store;
 use crate::upkeep::foreign_members::{MEMORY, report};
@@ -44,24 +47,40 @@ pub(super) fn read(disk: &dyn Disk, paths: &Paths) -> Vec<String> {
     text.lines().filter_map(|line| line.strip_prefix("peer ")).map(str::to_owned).collect()
 }
 
-/// Asks at these URLs until the cluster has grown, and then removes the file.
-pub(super) async fn watch(store: Store, urls: Vec<String>, dialing: Dialing, paths: Paths, lock: Arc<DirectoryLock>) {
+/// Asks at these URLs until the cluster has grown or turns out to be a clone, and then removes the file.
+/// `advertised` are the peer URLs in this member's flags.
+pub(super) async fn watch(
+    store: Store,
+    urls: Vec<String>,
+    advertised: Vec<String>,
+    dialing: Dialing,
+    paths: Paths,
+    lock: Arc<DirectoryLock>,
+) {
     let (link, own, clock) = (&store.0.link, &store.0.identity, &store.0.environment.clock);
-    let is_rival = |list: ReceivedList| {
-        list.cluster_id == own.cluster_id
-            && !list.members.is_empty()
-            && list.members.iter().all(|it| it.id != own.member_id)
-    };
-    let mut rival = None;
     // Until it has caught up, it has the configuration from before.
-    while !*link.caught_up.borrow() || link.configuration.borrow().members().len() == 1 {
+    if store.caught_up().wait_for(|caught_up| *caught_up).await.is_err() {
+        return;
+    }
+    let mut rival = None;
+    'watching: while link.configuration.borrow().members().len() == 1 {
         let mut asked = tokio::task::JoinSet::new();
         for url in urls.iter().cloned() {
             let dialing = dialing.clone();
-            asked.spawn(async move { (dialing.dialer().ask(&url, PAUSE).await, url) });
+            asked.spawn(async move { (member_list_at(&url, &dialing).await, url) });
         }
         while let Some(Ok((answer, url))) = asked.join_next().await {
-            if answer.ok().and_then(|answer| ReceivedList::decode(&answer)).is_some_and(is_rival) {
+            let Some(list) = answer.filter(|list| list.cluster_id == own.cluster_id) else { continue };
+            // A former peer that is alone was probably forced as well, and is a rival wherever this member runs.
+            if list.members.len() > 1 && runs_elsewhere(&store, &advertised, &dialing).await {
+                tracing::warn!(
+                    original = url,
+                    "this member was forced from a copy of a cluster that is still running; continuing as an \
+                     independent clone. Both clusters have the same ID, so never give a client the endpoints of both"
+                );
+                break 'watching;
+            }
+            if !list.members.is_empty() && list.members.iter().all(|member| member.id != own.member_id) {
                 report(link, ConflictSource::FormerPeers, Some(conflict(&url)));
                 rival = Some(clock.now());
             }
@@ -77,6 +96,23 @@ pub(super) async fn watch(store: Store, urls: Vec<String>, dialing: Dialing, pat
         let _ = disk.remove(&paths.former_peers); // if it stays, the next start removes it
         drop(lock);
     }));
+}
+
+async fn member_list_at(url: &str, dialing: &Dialing) -> Option<ReceivedList> {
+    ReceivedList::decode(&dialing.dialer().ask(url, PAUSE).await.ok()?)
+}
+
+/// True if this member, which is alone in its cluster, does not run at the peer URLs that its data records for it.
+async fn runs_elsewhere(store: &Store, advertised: &[String], dialing: &Dialing) -> bool {
+    let own = store.0.identity.member_id;
+    let Some(recorded) = store.members().into_iter().find(|member| member.id == own) else { return false };
+    // The flags are the weaker evidence: a copy may keep the original's, and a restart does not need them.
+    for url in &recorded.peer_urls {
+        if let Some(list) = member_list_at(url, dialing).await {
+            return list.members.iter().any(|member| member.id != own);
+        }
+    }
+    !Resolved::of(recorded.peer_urls.iter().chain(advertised)).await.same_places(&recorded.peer_urls, advertised)
 }
 
 fn conflict(url: &str) -> Conflict {

@@ -15,6 +15,7 @@ pub(crate) async fn follow(store: Store) {
     let own = parts.identity.member_id;
     let mut configuration = parts.link.configuration.subscribe();
     let mut described = parts.link.members_changed.subscribe();
+    let mut caught_up = parts.link.caught_up.subscribe();
     let mut told = None;
     // The newest configuration in the log counts before it is applied.
     let mut logged = parts.logged.clone();
@@ -22,7 +23,11 @@ pub(crate) async fn follow(store: Store) {
         let applied = configuration.borrow_and_update().clone();
         logged.take_if(|logged| *logged == applied);
         described.borrow_and_update();
+        let is_replaying = !*caught_up.borrow_and_update();
         match store.member_list() {
+            // After a forced recovery, the applied state still lists the former members. Dialing them would displace
+            // the connections of the original member, if this one is a copy.
+            _ if is_replaying && logged.as_ref().is_some_and(|logged| logged.members() == [NodeId(own)]) => {}
             // A state that is being repaired knows nothing, and a new member knows nobody. Then the connections stay as
             // they are.
             _ if parts.link.stateless.load(Relaxed) => {}
@@ -51,6 +56,7 @@ pub(crate) async fn follow(store: Store) {
         }
         tokio::select! {
             changed = configuration.changed() => if changed.is_err() { return },
+            changed = caught_up.changed() => if changed.is_err() { return },
             changed = described.changed() => if changed.is_err() { return },
         }
     }

@@ -12,6 +12,7 @@ use tokio::sync::watch;
 
 use crate::error::StopReason;
 use crate::link::{ConflictSource, Link};
+use crate::membership::addresses;
 use crate::status::{Conflict, HISTORY_CONFLICT};
 use crate::store::Store;
 
@@ -20,6 +21,8 @@ use crate::store::Store;
 pub(crate) const MEMORY: Duration = Duration::from_secs(12);
 /// A member that is told it was removed exits, unless a majority confirms within this time that it is still a member.
 const APPEAL: Duration = Duration::from_secs(4);
+/// The longest time between two checks of whether a claim still stands.
+const REVIEW: Duration = Duration::from_secs(1);
 
 /// A removed member that keeps connecting to this member.
 struct Caller {
@@ -34,7 +37,7 @@ pub(crate) async fn follow(store: Store, mut strangers: watch::Receiver<Option<S
     strangers.mark_changed(); // one may have dialed already
     let (mut foreign, mut removed) = (None, BTreeMap::<NodeId, Caller>::new());
     loop {
-        let stranger = match tokio::time::timeout(MEMORY / 4, strangers.changed()).await {
+        let stranger = match tokio::time::timeout(REVIEW, strangers.changed()).await {
             Ok(Ok(())) => strangers.borrow_and_update().clone(),
             Ok(Err(_)) => return,
             Err(_) => None,
@@ -48,17 +51,20 @@ pub(crate) async fn follow(store: Store, mut strangers: watch::Receiver<Option<S
                 let since = same.map_or(now, |caller| caller.since);
                 removed.insert(identity.member_id, Caller { since, last: now, boot: identity.boot });
             }
-            Some(Stranger { identity, .. }) => foreign = Some((identity.cluster_id, now)),
+            Some(stranger) => foreign = Some((stranger, now)),
             None => {}
         }
-        foreign = foreign.filter(|(_, last)| now < *last + MEMORY);
+        foreign = foreign.filter(|(stranger, last)| {
+            now < *last + MEMORY && !was_replaced(&store, stranger, now.saturating_sub(*last))
+        });
         removed.retain(|_, caller| now < caller.last + MEMORY);
         // A cluster of several members was created deliberately, and a forgotten member of its predecessor must not
         // stop it.
         let isolated = has_listed_others && link.configuration.borrow().members().len() == 1;
         let stays = removed.iter().find(|(_, caller)| caller.last >= caller.since + 2 * APPEAL);
         let claim = foreign
-            .map(|(cluster, _)| Conflict { isolated, text: explain(cluster, isolated) })
+            .as_ref()
+            .map(|(stranger, _)| Conflict { isolated, text: explain(stranger.identity.cluster_id, isolated) })
             .or_else(|| stays.map(|(id, _)| left_behind(*id)));
         report(link, ConflictSource::Caller, claim);
     }
@@ -84,7 +90,9 @@ pub(crate) async fn appeal(store: Store, mut verdicts: watch::Receiver<String>, 
                 if !has_won {
                     return link.remove(removed);
                 }
-                Some(left_by(&verdicts.borrow_and_update()))
+                // While a member replays its log, it may dial peers that its cluster has since left behind.
+                let address = verdicts.borrow_and_update().clone();
+                member_at(&store, &address).map(|_| left_by(&address))
             }
             Ok(Err(_)) => return,
             Err(_) => None,
@@ -92,6 +100,22 @@ pub(crate) async fn appeal(store: Store, mut verdicts: watch::Receiver<String>, 
         has_won = conflict.is_some();
         report(link, ConflictSource::Verdict, conflict);
     }
+}
+
+/// The current member of this cluster that is dialed at this address.
+fn member_at(store: &Store, address: &str) -> Option<NodeId> {
+    store.members().into_iter().find_map(|member| {
+        let dialed = addresses(&member.peer_urls, &store.0.identity, member.id);
+        dialed.iter().any(|dialed| dialed == address).then_some(NodeId(member.id))
+    })
+}
+
+/// True if a member of this cluster has taken over the address of a foreign member since that last called, as happens
+/// when a new cluster is rolled over an old one.
+fn was_replaced(store: &Store, stranger: &Stranger, silent_for: Duration) -> bool {
+    let peers = store.0.peers.statistics();
+    let successors = stranger.addresses.iter().filter_map(|address| member_at(store, address));
+    successors.filter_map(|id| peers.get(&id)?.connected_for).any(|connected_for| connected_for < silent_for)
 }
 
 /// Records a conflict, and logs its beginning and its end.
