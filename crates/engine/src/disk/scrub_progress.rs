@@ -3,8 +3,10 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// How long after its planned start a part may end. It shares a thread with checkpoints, which can take minutes.
-const GRACE: Duration = Duration::from_secs(300);
+/// How long after its planned start a part may end.
+const GRACE: Duration = Duration::from_secs(60);
+/// The same while the part waits for a checkpoint. They share a thread, and a large checkpoint can take minutes.
+const CHECKPOINT_GRACE: Duration = Duration::from_secs(300);
 
 /// The progress of an engine's scrub. The times are those of the engine's clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,8 +52,13 @@ impl ScrubMonitor {
     }
 
     #[cfg(unix)]
-    pub fn set_activity(&self, activity: Option<Activity>) {
-        self.lock().activity = activity;
+    pub fn set_activity(&self, now: Duration, activity: Option<Activity>) {
+        let mut state = self.lock();
+        if matches!(state.activity, Some(Activity::Checkpoint | Activity::Snapshot)) {
+            // Jobs run in order, so the scrub could not have started earlier, and has come closer to its turn.
+            state.next_start = state.next_start.max(now);
+        }
+        state.activity = activity;
     }
 
     pub fn progress(&self) -> ScrubProgress {
@@ -62,7 +69,8 @@ impl ScrubMonitor {
             Some(Activity::Scrub) => "a read from the data directory has not returned",
             None => "the Raft engine has not scheduled its next read",
         };
-        ScrubProgress { last: state.last, deadline: state.next_start + GRACE, waits_for }
+        let grace = if matches!(state.activity, Some(Activity::Checkpoint)) { CHECKPOINT_GRACE } else { GRACE };
+        ScrubProgress { last: state.last, deadline: state.next_start + grace, waits_for }
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {

@@ -131,7 +131,7 @@ fn work_in_background<S: StateMachine>(
     lower_thread_priority();
     let report = |activity: Option<Activity>| {
         if let Some(monitor) = inbox.scrub.get() {
-            monitor.set_activity(activity);
+            monitor.set_activity(clock.now(), activity);
         }
     };
     for job in jobs {
