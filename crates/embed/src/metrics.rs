@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use kontiki_engine::Timings;
 use kontiki_raft::GroupId;
@@ -43,6 +43,11 @@ pub struct Metrics {
     pub log_write_time: Duration,
     /// True if the data directory was deleted, moved or replaced while the node was running. Alert on this.
     pub files_gone: bool,
+    /// True if the background scrub has been held up by a disk read for a minute, or by a checkpoint for five minutes.
+    /// Alert on this.
+    pub scrub_stalled: bool,
+    /// When this node's TLS certificate or one of its issuers expires. `None` without TLS. Alert well before that time.
+    pub certificate_expiry: Option<SystemTime>,
     /// Entries that are committed but not yet applied on this node.
     pub unapplied: u64,
     /// Size of the log files, in bytes.
@@ -97,6 +102,7 @@ impl Metrics {
             ("groups_failed", self.failed as u64),
             ("groups_diverged", self.diverged as u64),
             ("files_gone", self.files_gone.into()),
+            ("scrub_stalled", self.scrub_stalled.into()),
             ("lost_durable_data", self.lost_durable_data.into()),
             ("unapplied_entries", self.unapplied),
             ("log_bytes", self.log_bytes),
@@ -106,7 +112,9 @@ impl Metrics {
             ("log_writes_total", self.log_writes as f64),
             ("log_write_seconds_total", self.log_write_time.as_secs_f64()),
         ];
-        let gauges = gauges.map(|(name, value)| (name, "gauge", value as f64)).into_iter();
+        let expiry = self.certificate_expiry.map(|time| time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs());
+        let expiry = expiry.map(|seconds| ("certificate_expiry_timestamp_seconds", seconds));
+        let gauges = gauges.into_iter().chain(expiry).map(|(name, value)| (name, "gauge", value as f64));
         let all = gauges.chain(counters.map(|(name, value)| (name, "counter", value)));
         all.map(|(name, kind, value)| format!("# TYPE kontiki_embed_{name} {kind}\nkontiki_embed_{name} {value}\n"))
             .collect()

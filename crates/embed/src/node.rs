@@ -79,6 +79,7 @@ impl<M> Drop for Machines<M> {
 struct Sockets {
     tasks: JoinSet<()>,
     transport: Arc<Transport>,
+    tls: Option<Arc<kontiki_tls::Acceptor>>,
 }
 
 impl Drop for Sockets {
@@ -230,7 +231,16 @@ impl<M: BatchMachine> Node<M> {
     #[must_use]
     pub fn metrics(&self) -> Metrics {
         let files_gone = self.running.as_ref().is_some_and(|running| running.files.is_gone());
-        Metrics { files_gone, ..Metrics::collect(&self.context.common, &self.timings) }
+        let certificate_expiry =
+            self.running.as_ref().and_then(|running| running.sockets.as_ref()?.tls.as_ref()?.expiry());
+        let scrub_stalled =
+            self.context.inbox.scrub_progress().is_some_and(|scrub| scrub.deadline < self.context.clock.now());
+        Metrics {
+            files_gone,
+            certificate_expiry,
+            scrub_stalled,
+            ..Metrics::collect(&self.context.common, &self.timings)
+        }
     }
 
     /// Returns the traffic between this node and its peers since the node started.

@@ -103,3 +103,24 @@ async fn a_panic_stops_the_node_and_says_so() {
         assert_eq!(node.group(GROUP).propose("x").await, Err(Error::Stopped));
     }
 }
+
+#[tokio::test]
+async fn the_metrics_follow_the_expiry_of_the_certificate() {
+    use std::time::{Duration, UNIX_EPOCH};
+
+    let dir = tempfile::tempdir().unwrap();
+    let own = dir.path().join("own");
+    let authority = crate::authority::Authority::new("test");
+    std::fs::write(own.with_extension("ca"), &authority.pem).unwrap();
+    let issue = |until| authority.issue_between("n1", "127.0.0.1", &own, Duration::ZERO, Duration::from_secs(until));
+    issue(3_000_000_000);
+    let tls = kontiki_embed::Tls::new(own.with_extension("crt"), own.with_extension("key"), own.with_extension("ca"));
+    let builder = Node::builder(NodeId(1)).data_dir(dir.path().join("data")).listen("127.0.0.1:0").tls(tls);
+    let node = builder.start(|_| Sum::default()).await.unwrap();
+    assert_eq!(node.metrics().certificate_expiry, Some(UNIX_EPOCH + Duration::from_secs(3_000_000_000)));
+
+    issue(4_000_000_000);
+    let page = node.metrics().to_prometheus();
+    assert!(page.contains("\nkontiki_embed_certificate_expiry_timestamp_seconds 4000000000\n"), "{page}");
+    node.shutdown().await;
+}

@@ -21,6 +21,10 @@ pub struct Accepted<IO> {
 pub struct Acceptor(Infallible);
 
 impl Acceptor {
+    pub fn expiry(&self) -> Option<std::time::SystemTime> {
+        match self.0 {}
+    }
+
     pub fn allows_plaintext(&self) -> bool {
         match self.0 {}
     }

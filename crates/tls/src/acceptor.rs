@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rustls::ServerConfig;
 use rustls::server::NoServerSessionStorage;
@@ -133,6 +133,13 @@ impl Acceptor {
     #[must_use]
     pub fn certificates(&self) -> Vec<CertificateInUse> {
         self.config.certificates()
+    }
+
+    /// When the first of these certificates expires.
+    #[must_use]
+    pub fn expiry(&self) -> Option<SystemTime> {
+        let seconds = self.certificates().iter().map(|certificate| certificate.validity.not_after).min()?;
+        Some(UNIX_EPOCH + Duration::from_secs(u64::try_from(seconds).unwrap_or(0)))
     }
 
     /// Does the handshake of a connection.

@@ -184,7 +184,7 @@ impl<M: BatchMachine> Builder<M> {
         // The others are dialed only when this member knows its own address, which the first message contains.
         let known = self.peers.keys().map(|id| (*id, Vec::new())).collect();
         let (tls, connector) = tls.unzip();
-        let listeners: Vec<_> = listener.map(|socket| Listener { socket, tls }).into_iter().collect();
+        let listeners: Vec<_> = listener.map(|socket| Listener { socket, tls: tls.clone() }).into_iter().collect();
         let listens = !listeners.is_empty();
         let options = TransportOptions::default();
         let transport = Arc::new(Transport::start(identity, listeners, known, connector.clone(), deliver, options)?);
@@ -205,7 +205,7 @@ impl<M: BatchMachine> Builder<M> {
             });
             tasks.spawn(addresses.follow(Arc::clone(&transport), connector, Arc::clone(&context.common)));
         }
-        Ok(Sockets { tasks, transport })
+        Ok(Sockets { tasks, transport, tls })
     }
 }
 

@@ -51,8 +51,14 @@ impl Authority {
 
     /// The same for a certificate whose validity starts at this Unix time.
     pub fn issue_since(&self, name: &str, host: &str, path: &Path, since: Duration) {
+        self.issue_between(name, host, path, since, Duration::from_secs(2_000 * 365 * 24 * 3_600));
+    }
+
+    /// The same for a certificate that is valid between two Unix times.
+    pub fn issue_between(&self, name: &str, host: &str, path: &Path, since: Duration, until: Duration) {
         let (mut parameters, key) = parameters(name, &[host.to_owned()]);
         parameters.not_before = rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(since.as_secs());
+        parameters.not_after = rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(until.as_secs());
         let certificate = parameters.signed_by(&key, &self.issuer).unwrap();
         replace(&path.with_extension("crt"), &pem("CERTIFICATE", certificate.der()));
         replace(&path.with_extension("key"), &pem("PRIVATE KEY", &key.serialize_der()));
