@@ -6,6 +6,7 @@ use kontiki_api::rpc::{AlarmMember, AlarmType, Member, StatusResponse};
 use kontiki_health::{Remedy, State};
 
 use super::alarms::{self, FREE_SPACE};
+use super::duties::{self, Overdue};
 use super::facts::{Answer, Facts};
 use super::messages::{HISTORY_CONFLICT, MemberError};
 use super::names::Names;
@@ -63,7 +64,7 @@ pub fn judge(facts: &Facts) -> Report {
     let votes = Votes::count(&members, &answered, facts, is_listed);
     let writable = writable(facts, leader != 0 && votes.reachable >= votes.quorum);
     findings.extend(votes.finding(writable));
-    findings.sort_by_key(|finding| finding.weight);
+    findings.sort_by_key(|finding| (finding.weight, finding.id == duties::FINDING)); // other problems may be their cause
     fold(&mut findings);
     let header = answered.values().filter_map(|status| status.header).next().unwrap_or_default();
     let term = answered.values().map(|status| status.raft_term).max().unwrap_or_default();
@@ -508,8 +509,11 @@ fn lagging(rows: &[Row], leader: u64, findings: &mut Vec<Finding>) {
 
 fn unheard(rows: &[Row], answered: &BTreeMap<u64, &StatusResponse>, facts: &Facts, findings: &mut Vec<Finding>) {
     // What a member says about itself has a finding already.
-    let notices_nothing =
-        |row: &&Row| answered.get(&row.id).is_some_and(|status| status.leader != 0 && status.errors.is_empty());
+    let notices_nothing = |row: &&Row| {
+        answered.get(&row.id).is_some_and(|status| {
+            status.leader != 0 && status.errors.iter().all(|error| Overdue::read(error).is_some())
+        })
+    };
     for row in rows.iter().filter(|row| facts.unheard.contains(&row.id)).filter(notices_nothing) {
         let what = format!(
             "{} is receiving messages from the leader, but its own requests to the leader get no response",
@@ -541,6 +545,10 @@ fn own_words(rows: &[Row], answered: &BTreeMap<u64, &StatusResponse>, findings: 
     for row in rows {
         let Some(status) = answered.get(&row.id) else { continue };
         for error in &status.errors {
+            if let Some(overdue) = Overdue::read(error) {
+                findings.push(duties::finding(row, overdue));
+                continue;
+            }
             let finding = match MemberError::read(error) {
                 // There are separate and more detailed findings for these.
                 MemberError::NoLeader | MemberError::Alarm => continue,

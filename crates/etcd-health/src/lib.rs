@@ -7,6 +7,7 @@
 #![allow(missing_docs)]
 
 mod alarms;
+pub mod duties;
 pub mod facts;
 pub mod judge;
 pub mod messages;

@@ -19,6 +19,7 @@
 
 mod bug;
 mod claim;
+mod duties;
 mod error;
 mod inherited;
 pub mod keys;
@@ -27,6 +28,7 @@ pub mod lineages;
 pub mod names;
 pub mod notes;
 pub mod plan;
+mod progress;
 mod recorder;
 pub mod replay;
 pub mod repository;

@@ -16,6 +16,7 @@ use crate::keys;
 use crate::lineage::{self, Fit, Past};
 use crate::names::{RepositoryName, SegmentName};
 use crate::notes::Note;
+use crate::progress::FAILING_MAX;
 use crate::repository::Repository;
 use crate::segment::{self, Encoded, Record};
 use crate::shared::{BackupState, Chosen, Duty, TICK};
@@ -67,7 +68,10 @@ pub fn run(shared: &BackupState) {
     while shared.pause(TICK) {
         match shared.duty() {
             Some(duty) if !backoff.is_waiting(shared.host.now()) => match recorder.step(duty) {
-                Ok(()) => backoff = Backoff::default(),
+                Ok(()) => {
+                    backoff = Backoff::default();
+                    recorder.note_if_current();
+                }
                 Err(_) if shared.duty() != Some(duty) => {} // the next leader takes over
                 Err(problem) => {
                     // Until it has taken over, it does not know which changes wait, if any.
@@ -75,11 +79,16 @@ pub fn run(shared: &BackupState) {
                         recorder.waits_since(shared.host.time_of_day_ms());
                     }
                     shared.failed("cannot write the change log; retrying", &problem);
+                    shared.progress.recorder.expect_by(shared.host.now() + FAILING_MAX);
+                    shared.progress.recorder.failed(&problem);
                     backoff.fail(shared.host.now(), PAUSE_MAX);
                 }
             },
             Some(_) => {}
-            None => shared.store.backups().pending_since_ms.store(0, Relaxed),
+            None => {
+                shared.store.backups().pending_since_ms.store(0, Relaxed);
+                shared.progress.recorder.idle();
+            }
         }
     }
     if let Err(error) = recorder.finish() {
@@ -237,8 +246,19 @@ impl<'s> Recorder<'s> {
         let _ = self.shared.store.backups().pending_since_ms.compare_exchange(0, time, Relaxed, Relaxed);
     }
 
+    /// A recorder that has nothing to write makes progress too, or an idle cluster would look stalled.
+    fn note_if_current(&self) {
+        let shared = self.shared;
+        let has_saved_all = self.at.saved >= shared.store.reader().revision()
+            && shared.store.backups().pending_since_ms.load(Relaxed) == 0;
+        if shared.current().is_some() && (has_saved_all || shared.schedule.changes_interval.is_none()) {
+            shared.progress.recorder.progressed(shared.host.now(), None);
+        }
+    }
+
     fn has_written(&mut self) {
         self.written = self.shared.host.now();
+        self.shared.progress.recorder.progressed(self.written, None);
         self.shared.store.backups().pending_since_ms.store(0, Relaxed);
     }
 

@@ -11,6 +11,7 @@ use crate::claim::Standing;
 use crate::error::BackupError;
 use crate::names::{BackupName, RepositoryName, Timeline};
 use crate::plan::Chain;
+use crate::progress::FAILING_MAX;
 use crate::repository::{Backup, Backups, Repository};
 use crate::retention::Expiry;
 use crate::save::Snapshot;
@@ -138,6 +139,16 @@ impl Subject for Member<'_> {
             Task::Expiry => "cannot remove expired backups",
         };
         failure.inspect(|problem| self.shared.failed(what, problem));
+        let tracker = &self.shared.progress.scheduler;
+        match (task, failure) {
+            (Task::Backup, None) => tracker.idle(),
+            (Task::Backup | Task::GapCheck, Some(problem)) => {
+                tracker.expect_by(self.shared.host.now() + FAILING_MAX);
+                tracker.failed(problem);
+            }
+            // Backups that outlive their retention endanger no data, and some destinations forbid deletion.
+            (Task::Expiry, _) | (Task::GapCheck, None) => {}
+        }
     }
 }
 

@@ -9,6 +9,7 @@ use kontiki_backups::{Host, Interrupted, time};
 use kontiki_store::Store;
 use tokio::sync::mpsc;
 
+use crate::duties::Reporter;
 pub use crate::shared::BackupSettings;
 use crate::shared::BackupState;
 use crate::{recorder, schedule, tenants};
@@ -30,6 +31,7 @@ impl BackupService {
         store.backups().interval_ms.store(time::milliseconds(schedule.interval), Relaxed);
         let (alive, ended) = mpsc::channel(1);
         let service = BackupService { shared: Arc::new(BackupState::new(host, settings, store)), ended };
+        store.report_backups_with(Box::new(Reporter::new(&service.shared)));
         let spawn = |name: &str, work: Box<dyn FnOnce() + Send>| {
             let alive = alive.clone();
             let run = move || {

@@ -13,6 +13,7 @@ use crate::claim::{Claim, Standing};
 use crate::error::BackupError;
 use crate::names::Timeline;
 use crate::notes::Journal;
+use crate::progress::Progress;
 use crate::repository::Repository;
 use crate::segment::Record;
 use crate::tail::Tail;
@@ -47,6 +48,8 @@ pub struct BackupState {
     pub tenant: Option<Arc<kontiki_store::tenants::Record>>,
     /// True when the member stops.
     pub stopping: watch::Sender<bool>,
+    /// Only that of the default tenant is read.
+    pub progress: Progress,
 }
 
 /// The part of a change log that is in memory. It does not refer to its store, so it does not keep a tenant open.
@@ -109,6 +112,7 @@ impl BackupState {
             log: Arc::new(ChangeLog::new(&host, TAIL_BYTES, usize::MAX)),
             tenant: None,
             stopping: watch::Sender::default(),
+            progress: Progress::default(),
             host,
         }
     }

@@ -8,6 +8,7 @@
 
 mod tracker;
 
+use std::cmp::Ordering;
 use std::time::Duration;
 
 pub use tracker::Tracker;
@@ -53,7 +54,7 @@ duties! {
     ReReplication = "re-replication", "re-replication";
     /// Advancing the timestamp below which no transaction can commit any more.
     ResolvedTimestamp = "resolved-timestamp", "the resolved timestamp";
-    /// Taking scheduled backups, and removing expired ones.
+    /// Taking scheduled backups.
     Backup = "backup", "the scheduled backup";
     /// Saving changes for point-in-time recovery.
     ChangeLog = "change-log", "the change log";
@@ -86,6 +87,13 @@ pub enum Due {
 }
 
 impl Due {
+    /// Orders the earlier deadline first, and an idle duty last.
+    #[must_use]
+    pub fn by_deadline(self, other: Due) -> Ordering {
+        let left = |due: Due| due.seconds().unwrap_or(f64::INFINITY);
+        left(self).total_cmp(&left(other))
+    }
+
     /// The seconds until the deadline, which are negative once it has passed.
     #[must_use]
     pub fn seconds(self) -> Option<f64> {
@@ -135,8 +143,7 @@ impl Status {
 
     /// The status of a duty that has several parts: that of the part with the earliest deadline.
     pub fn most_urgent(parts: impl IntoIterator<Item = Status>) -> Option<Status> {
-        let left = |part: &Status| part.due.seconds().unwrap_or(f64::INFINITY);
-        parts.into_iter().min_by(|one, other| left(one).total_cmp(&left(other)))
+        parts.into_iter().min_by(|one, other| one.due.by_deadline(other.due))
     }
 
     /// Says what is overdue and why, as a clause in lower case. `None` if the duty is on time.

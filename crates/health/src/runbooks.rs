@@ -80,6 +80,7 @@ pub mod etcd {
         ("disk-full", "docs/etcd/runbooks/disk-full.md"),
         ("disk-space-low", "docs/etcd/runbooks/disk-full.md"),
         ("disk-stalled", "docs/etcd/runbooks/slow-disk.md"),
+        ("duty-overdue", "docs/etcd/runbooks/duty-overdue.md"),
         ("even-voters", "docs/etcd/add-member.md"),
         ("fragmented", "docs/etcd/compaction.md"),
         ("history-not-compacted", "docs/etcd/compaction.md"),

@@ -19,6 +19,7 @@ mod data_directory;
 mod demo;
 mod disk_faults;
 mod doctor;
+mod duties;
 #[path = "../../../testing/effort.rs"]
 mod effort;
 mod etcd_files;

@@ -21,6 +21,7 @@ mod arrival;
 mod call;
 mod connection_limits;
 mod convert;
+mod duties;
 mod endpoint;
 mod errors;
 mod grpc;

@@ -147,6 +147,7 @@ fn begin(store: Store, mut options: ServerOptions, tenants: TenantOptions) -> Re
         }
     }
     serving.run(Box::pin(ports.follow(Arc::clone(&server))));
+    serving.run(Box::pin(crate::duties::watch(Arc::clone(&server))));
     serving.run(Box::pin(crate::web::health::offer(Arc::clone(&server))));
     serving.run(Box::pin(crate::web::health::try_certificates(Arc::clone(&server))));
     #[cfg(feature = "console")]
@@ -156,6 +157,7 @@ fn begin(store: Store, mut options: ServerOptions, tenants: TenantOptions) -> Re
 
 /// The options that matter for calls.
 pub(crate) fn settings(options: &ServerOptions) -> Settings {
+    let listeners = options.listeners.iter().chain(&options.http_listeners).chain(&options.metrics_listeners);
     Settings {
         request_bytes_max: options.request_bytes_max,
         txn_ops_max: options.txn_ops_max,
@@ -173,6 +175,7 @@ pub(crate) fn settings(options: &ServerOptions) -> Settings {
         administrators: BTreeSet::new(),
         peer_names: BTreeSet::new(),
         requires_tenant: false,
+        acceptors: listeners.filter_map(|listener| listener.tls.clone()).collect(),
     }
 }
 

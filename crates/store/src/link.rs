@@ -17,6 +17,7 @@ use crate::auth::{AuthOptions, TokenClock};
 use crate::backups::BackupFigures;
 use crate::current_reader::CurrentReader;
 use crate::data_dir::LineageName;
+use crate::duties::DutyState;
 use crate::error::{StopReason, StoreError};
 use crate::leases::Renewals;
 use crate::membership::ChangeRequests;
@@ -142,6 +143,7 @@ pub struct Link {
     pub counters: Counters,
     pub slow: SlowApplies,
     pub backups: BackupFigures,
+    pub(crate) duties: DutyState,
 }
 
 /// If a lock is poisoned, a thread has panicked. In release builds that ends the process. The data under these locks is
@@ -216,6 +218,7 @@ impl Link {
             counters: Counters::default(),
             slow: SlowApplies::default(),
             backups: BackupFigures::default(),
+            duties: DutyState::default(),
         }
     }
 

@@ -16,6 +16,7 @@ use tokio::sync::{mpsc, watch};
 
 use crate::auth;
 use crate::data_dir::{self, Identity, LineageFile, Paths, StateDir, log_identity};
+use crate::duties::PeerTls;
 use crate::entry::GROUP;
 use crate::environment::{Dialing, Peers, Surroundings};
 use crate::error::{StartError, StopReason};
@@ -42,6 +43,7 @@ mod force;
 pub(crate) mod former_peers;
 mod join;
 pub(crate) mod logged_urls;
+pub(crate) mod rebuilding;
 mod rejections;
 
 impl Store {
@@ -362,6 +364,9 @@ impl Opened {
     }
 
     fn run(mut self, dialing: Dialing) -> Result<Store, StartError> {
+        if let Some(acceptor) = self.options.peer_listeners.iter().find_map(|listener| listener.tls.clone()) {
+            self.link.duties.peer_tls.get_or_init(|| PeerTls { acceptor, connector: dialing.connector.clone() });
+        }
         let inbox: Arc<Inbox<StoreMachine>> = Arc::default();
         let (tell_verdict, verdicts) = watch::channel(String::new());
         let (tell_rejection, rejections) = mpsc::channel(rejections::QUEUED_MAX);
@@ -390,6 +395,7 @@ impl Opened {
                 lock.clone(),
             )));
         }
+        tasks.extend(rebuilding::resume(&store, &paths, lock.clone()));
         let files = lock.watch(vec![paths.identity.clone(), paths.log.clone()], FILES_GONE);
         let files =
             files.map_err(|source| StartError::Io { action: "start threads for", path: data_dir.clone(), source })?;

@@ -30,6 +30,7 @@ use crate::watch::{OnError, WatchStream};
 
 mod auth;
 mod downgrade;
+mod duties;
 mod fencing;
 mod leadership;
 mod leases;

@@ -50,6 +50,7 @@ pub const KINDS: &[(&str, Severity)] = &[
     ("tenant-nearly-full", Warning),
     ("tenants-not-isolated", Warning),
     ("certificate-expiring", Warning),
+    ("duty-overdue", Warning),
     ("backup-old", Warning),
     ("backup-failing", Warning),
     ("backup-behind", Warning),

@@ -321,6 +321,13 @@ const CLUSTER: &[Flag] = &[
     ),
     used("max-learners", Unsigned, "1", "Maximum number of learners (non-voting members) in the cluster"),
     own(
+        "expected-voters",
+        Unsigned,
+        "0",
+        "Report degraded health while the cluster has fewer voting members than this. With 0, any size is healthy, \
+         except after a forced recovery",
+    ),
+    own(
         "auto-promote-learners",
         Bool,
         "false",

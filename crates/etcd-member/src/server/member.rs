@@ -59,6 +59,7 @@ impl Member {
             tracing::warn!(%error, "cannot open the peer socket; running as a single-member cluster without it. Fix \
                                     the error before you add a member");
         }
+        store.expect_voters(config.expected_voters);
         store.slow_applies().set_limit(config.slow_apply);
         if let Some(tenants) = store.tenants() {
             tenants.set_memory(config.tenants.memory_bytes);

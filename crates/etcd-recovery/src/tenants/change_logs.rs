@@ -376,7 +376,7 @@ impl ChangeLogs {
             self.member.failed("cannot write a tenant's change log; retrying", &format_args!("{name}: {problem}"));
         }
         if failure.is_some() || had_failed {
-            host.note_backup(id, failure.map(ToString::to_string));
+            host.note_change_log_failure(id, failure.map(ToString::to_string));
         }
     }
 }

@@ -81,6 +81,7 @@ impl Directories<'_> {
             log: log.cloned().unwrap_or_else(|| Arc::new(ChangeLog::new(process, 0, 0))),
             tenant: Some(Arc::clone(self.record)),
             stopping: Default::default(),
+            progress: Default::default(),
         }
     }
 

@@ -16,7 +16,9 @@ const VIEW_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Asks a member for its own status.
 pub async fn status(member: &Connection) -> Result<StatusResponse, Status> {
-    Ok(member.maintenance().status(StatusRequest {}).await?.into_inner())
+    let mut request = tonic::Request::new(StatusRequest {});
+    request.metadata_mut().insert(kontiki_etcd_health::duties::HEADER, 1.into());
+    Ok(member.maintenance().status(request).await?.into_inner())
 }
 
 /// Asks a member for the status of its peers. etcd and earlier releases do not tell, and tenants are not told.

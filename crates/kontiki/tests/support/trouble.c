@@ -4,6 +4,7 @@
 //   slow-disk     a link to a directory: each sync of a file below it takes 100 ms longer
 //   throttled     each sync takes 1.2 s longer
 //   hung-disk     no sync ends
+//   hung-scrub    no read of the engine's background thread ends
 //   full-disk     no file can be created, or grow by a write at a position
 //   clock-ahead   the date is one day ahead
 
@@ -15,6 +16,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/prctl.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <time.h>
@@ -39,6 +41,15 @@ ssize_t pwrite64(int descriptor, const void *bytes, size_t length, off64_t offse
         return -1;
     }
     return syscall(SYS_pwrite64, descriptor, bytes, length, offset);
+}
+
+ssize_t pread64(int descriptor, void *bytes, size_t length, off64_t offset) {
+    char thread[16] = ""; // Linux keeps only the first 15 characters of a name
+    prctl(PR_GET_NAME, thread);
+    while (strcmp(thread, "kontiki-checkpo") == 0 && has("hung-scrub")) {
+        usleep(10000);
+    }
+    return syscall(SYS_pread64, descriptor, bytes, length, offset);
 }
 
 int open64(const char *path, int flags, ...) {

@@ -6,6 +6,7 @@ export const RUNBOOKS = {
   "alarm-nospace": "docs/etcd/runbooks/disk-full.md",
   "cannot-check": "docs/etcd/doctor.md",
   "clusters-differ": "docs/etcd/bootstrap.md",
+  "duty-overdue": "docs/etcd/runbooks/duty-overdue.md",
   "leaders-differ": "docs/etcd/doctor.md",
   "member-cut-off": "docs/etcd/runbooks/member-down.md",
   "member-down": "docs/etcd/runbooks/member-down.md",

@@ -226,7 +226,11 @@ async fn rare<C: Codec>(server: &Arc<Server>, method: Method, body: Bytes) -> Re
         Method::MemberPromote => respond!(C, server, method, body, cluster::member_promote),
         Method::Status => {
             access::admit(server, method, &NoRequest).await?;
-            C::encode(&maintenance::status(server))
+            C::encode(&if server.reports_duties {
+                maintenance::status_with_duties(server)
+            } else {
+                maintenance::status(server)
+            })
         }
         Method::Alarm => respond!(C, server, method, body, maintenance::alarm),
         Method::Defragment => {

@@ -93,7 +93,11 @@ async fn handle(
         }
     };
     let called;
-    let server = if server.store.auth_enabled() {
+    let server = if info.method == Method::Status && request.headers().contains_key(kontiki_etcd_health::duties::HEADER)
+    {
+        called = server.reporting_duties(access::caller(&request));
+        &called
+    } else if server.store.auth_enabled() {
         called = server.called(access::caller(&request));
         &called
     } else {

@@ -72,6 +72,10 @@ pub(crate) fn render(sources: &Sources<'_>) -> String {
     if let Some(host) = &host {
         tenants::write(&mut text, host, listed, store.backups().interval_ms.load(Relaxed) > 0);
     }
+    // The caller appends these.
+    for gauge in kontiki_rpc_server::metrics::duties::GAUGES {
+        text.leave_out(gauge.name);
+    }
     text.finish()
 }
 

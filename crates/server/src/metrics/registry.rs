@@ -6,6 +6,8 @@ mod family;
 mod server;
 mod storage;
 
+use kontiki_rpc_server::metrics::duties::{GAUGES, Gauge};
+
 pub(crate) use family::HANDLING_BOUNDS;
 pub use family::{MetricFamily, MetricKind};
 
@@ -28,4 +30,15 @@ static FAMILIES: &[&[MetricFamily]] = &[
     server::GRPC,
     server::PROCESS,
     server::OURS,
+    &DUTIES,
 ];
+
+const DUTIES: [MetricFamily; GAUGES.len()] = {
+    let [overdue, last_progress, due, expiry] = GAUGES;
+    [shared(overdue), shared(last_progress), shared(due), shared(expiry)]
+};
+
+/// A gauge that the sharded store has too.
+const fn shared(gauge: Gauge) -> MetricFamily {
+    family::same(gauge.name, MetricKind::Gauge, gauge.labels, gauge.help)
+}

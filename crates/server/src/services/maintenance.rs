@@ -7,6 +7,7 @@ use kontiki_kv::{Alarm, Command, Reply};
 use kontiki_store::DowngradeAction;
 use tonic::Status;
 
+use crate::duties::DutyReport;
 use crate::services::propose::{mismatch, propose};
 use crate::shared::Server;
 use crate::{convert, errors};
@@ -37,6 +38,13 @@ pub(crate) fn status(server: &Server) -> rpc::StatusResponse {
             target_version: downgrade.unwrap_or_default(),
         }),
     }
+}
+
+/// The same with the [overdue duties](kontiki_etcd_health::duties) among its errors.
+pub(crate) fn status_with_duties(server: &Server) -> rpc::StatusResponse {
+    let mut status = status(server);
+    status.errors.extend(DutyReport::of(server).errors());
+    status
 }
 
 /// Makes the state file smaller in the background. Neither the response nor any other call waits for it. Space that

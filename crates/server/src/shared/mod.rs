@@ -41,6 +41,8 @@ pub(crate) struct Server {
     pub(crate) store: Store,
     /// What the caller said about its identity.
     pub(crate) caller: Caller,
+    /// Whether the caller wants overdue duties among the errors of the status.
+    pub(crate) reports_duties: bool,
     pub(crate) settings: Arc<Settings>,
     pub(crate) metrics: Arc<Metrics>,
     /// Number of open WebSockets.
@@ -116,6 +118,8 @@ pub(crate) struct Settings {
     pub(crate) peer_names: BTreeSet<String>,
     /// Reject requests for the data of the default tenant.
     pub(crate) requires_tenant: bool,
+    /// The TLS of all ports.
+    pub(crate) acceptors: Vec<Arc<kontiki_tls::Acceptor>>,
 }
 
 impl Settings {
@@ -156,6 +160,7 @@ impl Server {
         Server {
             store,
             caller,
+            reports_duties: false,
             settings,
             metrics,
             websockets,
@@ -180,6 +185,11 @@ impl Server {
     /// A copy for one caller.
     pub(crate) fn called(&self, caller: Caller) -> Arc<Server> {
         Arc::new(Server { caller, ..self.clone() })
+    }
+
+    /// A copy for a caller that wants the overdue duties.
+    pub(crate) fn reporting_duties(&self, caller: Caller) -> Arc<Server> {
+        Arc::new(Server { caller, reports_duties: true, ..self.clone() })
     }
 
     /// A copy whose store acts in the name of a user.

@@ -73,11 +73,14 @@ async fn report(server: &Arc<Server>, query: Option<&str>, headers: &HeaderMap) 
                 Ok(StatusResponse { header: Some(header), raft_applied_index: u64::MAX, ..StatusResponse::default() });
         }
     }
-    let report = judge(&facts);
     let caller = server.called(access::gateway_caller(grpc::token(headers)));
     let admission =
         tokio::time::timeout(ADMISSION_TIMEOUT, access::admit(&caller, methods::Method::Status, &NoRequest));
     let may_see = matches!(admission.await, Ok(Ok(_)));
+    if !may_see {
+        kontiki_etcd_health::duties::hide_causes(&mut facts);
+    }
+    let report = judge(&facts);
     let finding =
         |it: &Finding| json!({ "id": it.id, "weight": it.weight.word(), "what": it.what, "advice": it.advice });
     let findings: Value = report.findings.iter().filter(|finding| may_see && !finding.follows).map(finding).collect();

@@ -14,7 +14,7 @@ use kontiki_raft::NodeId;
 use prost::Message as _;
 
 use crate::convert;
-use crate::services::maintenance::status;
+use crate::services::maintenance::status_with_duties as status;
 use crate::shared::Server;
 
 /// Longest wait for another member, and for a majority.

@@ -12,6 +12,7 @@ use tokio::sync::Semaphore;
 use super::health;
 use super::probes::values;
 use super::responses::text;
+use crate::duties::DutyReport;
 use crate::metrics::Listed;
 use crate::metrics::exposition::{self, Sources};
 use crate::shared::Server;
@@ -63,7 +64,10 @@ pub(super) async fn serve(server: &Arc<Server>, headers: &HeaderMap, query: &str
 }
 
 fn render(server: &Server, state: Option<State>, listed: Listed, packs: bool) -> Bytes {
-    let text = exposition::render(&Sources {
+    let report = DutyReport::of(server);
+    let mut duties = metrics::Text::default();
+    metrics::duties::write(&mut duties, &report.duties, &report.certificates, report.now);
+    let mut text = exposition::render(&Sources {
         metrics: &server.metrics,
         store: &server.store,
         versions: &server.settings.versions,
@@ -72,5 +76,6 @@ fn render(server: &Server, state: Option<State>, listed: Listed, packs: bool) ->
         is_tenant: server.tenant.is_some(),
         listed,
     });
+    text.push_str(&duties.finish());
     if packs { gzip::pack(text.as_bytes(), Vec::new()).into() } else { text.into() }
 }

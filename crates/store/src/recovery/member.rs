@@ -23,7 +23,7 @@ use crate::bootstrap;
 use crate::data_dir::{self, Identity, LineageFile, Paths, RECOVERING, log_identity, read_text, replace_text};
 use crate::entry::GROUP;
 use crate::inspect::{InspectError, StoppedMember};
-use crate::start::{former_peers, logged_urls};
+use crate::start::{former_peers, logged_urls, rebuilding};
 
 const MARKER_FORMAT: &str = "kontiki-recovering 1";
 
@@ -224,8 +224,9 @@ fn write_data(
         let members = kv.reader().members().map_err(state_error(&state.current()))?;
         peers.extend(members.into_iter().map(|member| (member.id, member.peer_urls)));
     }
+    let configuration = last_configuration(&entries).unwrap_or(configuration);
     // The cluster never accepts the ID of a removed member again.
-    if !last_configuration(&entries).unwrap_or(configuration).is_member(NodeId(identity.member_id)) {
+    if !configuration.is_member(NodeId(identity.member_id)) {
         return Err(RecoveryError::NotAMember(survivors[0].dir.clone()));
     }
     report.groups.push(checkpoint.report(Group::Default, &merge));
@@ -246,6 +247,7 @@ fn write_data(
     let urls: BTreeSet<String> = others.flat_map(|(_, urls)| urls).collect();
     former_peers::write(&RealDisk, paths, &urls).map_err(write_error(&paths.former_peers))?;
     LineageFile { origin, name: None }.write(&RealDisk, paths).map_err(write_error(&paths.history))?;
+    rebuilding::record(&RealDisk, paths, configuration.voters.len()).map_err(write_error(&paths.under_replicated))?;
     output.mark(&paths.started)?;
     output.mark(&paths.forced)?;
     Ok(report)

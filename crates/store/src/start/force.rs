@@ -73,7 +73,7 @@ pub(super) fn begin_lineage(
     identity.write(disk, &paths.identity)
 }
 
-/// Tells the tenants' groups which members are gone.
+/// Records for the tenants' groups and for health reporting which members are gone.
 pub(super) fn leave_members_behind(
     disk: &dyn Disk,
     paths: &Paths,
@@ -86,6 +86,14 @@ pub(super) fn leave_members_behind(
     former.extend(identity.logged_urls.iter().map(|(id, _)| *id));
     former.remove(&identity.member_id);
     let failed = |source| StartError::Io { action: "write to", path: paths.member.clone(), source };
+    let left_behind = former.iter().filter(|id| !listed.removed.contains(id)).count();
+    // Before its first checkpoint, the state lists no members.
+    let members_before = if link.configuration.borrow().members().is_empty() {
+        identity.members.len().max(left_behind + 1)
+    } else {
+        left_behind + 1
+    };
+    super::rebuilding::record(disk, paths, members_before).map_err(failed)?;
     record_former_members(disk, &paths.member, &former).map_err(failed)
 }
 

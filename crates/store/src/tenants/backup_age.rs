@@ -69,6 +69,8 @@ pub(super) struct BackupTracker {
     knowledge: Knowledge,
     /// Since when this member leads the tenant. This exposes a scheduler that hangs or cannot list the destination.
     leads_since_ms: Option<u64>,
+    /// Since when the scheduler has looked after the tenant, which it may also do on a follower.
+    surveyed_since_ms: Option<u64>,
 }
 
 impl BackupTracker {
@@ -76,7 +78,16 @@ impl BackupTracker {
         self.leads_since_ms = leads.then(|| self.leads_since_ms.unwrap_or(now_ms));
     }
 
+    pub fn responsible_since_ms(&self) -> Option<u64> {
+        self.surveyed_since_ms.or(self.leads_since_ms)
+    }
+
     pub fn note(&mut self, survey: BackupSurvey, replica: Position, now_ms: u64) {
+        // A tenant that suddenly needs a new backup, for example after an undelete, gets the full time for it.
+        if survey == BackupSurvey::NoBackup && self.knowledge != Knowledge::NoBackup {
+            self.surveyed_since_ms = None;
+        }
+        self.surveyed_since_ms = (survey != BackupSurvey::Standby).then(|| self.surveyed_since_ms.unwrap_or(now_ms));
         self.knowledge = match survey {
             BackupSurvey::Standby => Knowledge::Nothing,
             BackupSurvey::NoBackup => Knowledge::NoBackup,

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
 use std::time::Duration;
 
 use kontiki_engine::{Engine, Event, GroupStart, Inbox, Orders, Timings};
+use kontiki_health::duty::Tracker;
 use kontiki_log::Log;
 use kontiki_raft::planted::planted;
 use kontiki_raft::{Configuration, GroupId, Incarnation, Index, NodeId};
@@ -110,6 +111,8 @@ pub struct Host {
     pub(super) port_turn: tokio::sync::Mutex<()>,
     /// So do the clients that find a tenant behind an abandoned fence.
     pub(super) epoch_turn: tokio::sync::Mutex<()>,
+    /// The progress of membership changes in the groups that this member leads.
+    pub(super) moving: Tracker,
 }
 
 /// Totals of all tenants at a member.
@@ -349,6 +352,7 @@ impl Host {
             is_strict: AtomicBool::new(false),
             port_turn: tokio::sync::Mutex::default(),
             epoch_turn: tokio::sync::Mutex::default(),
+            moving: Tracker::default(),
         });
         host.ensure_replica(DIRECTORY, &founders, false);
         let mut tasks: Vec<Task> = vec![
@@ -533,7 +537,10 @@ impl Host {
 
     /// Sets [`Replica::backup_trouble`].
     pub fn note_backup(&self, id: u64, trouble: Option<String>) {
-        self.slot(id).into_iter().for_each(|slot| slot.shared().replica.backup_trouble.clone_from(&trouble));
+        let Some(slot) = self.slot(id) else { return };
+        let mut shared = slot.shared();
+        shared.backup_fails_since = trouble.as_ref().map(|_| shared.backup_fails_since.unwrap_or(self.site.now()));
+        shared.replica.backup_trouble = trouble;
     }
 
     /// What this member has of the directory of tenants.

@@ -28,6 +28,9 @@ const CHANGING_MAX: usize = 64;
 /// If the operator does not remove a member in this many seconds, it gets its votes back.
 const LEAVING_SECONDS: i64 = 600;
 
+/// Re-replication is overdue if no group completes its membership change in this time.
+const STALLED_AFTER: Duration = Duration::from_secs(600);
+
 /// The members of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Roster {
@@ -111,6 +114,7 @@ impl Host {
     fn change_members(&self, roster: &Roster, leaving: &BTreeSet<u64>) -> bool {
         let (own, unsettled) = (NodeId(self.site.identity.member_id), std::mem::take(&mut *lock(&self.site.unsettled)));
         let (mut changing, mut has_asked, mut left) = (0, false, Vec::new());
+        let mut has_settled = false;
         for slot in unsettled.into_iter().filter_map(|id| self.slot(id)) {
             let mut shared = slot.shared();
             let (group, leader, promoted) =
@@ -134,6 +138,7 @@ impl Host {
             let is_copying =
                 group.learners.iter().any(|id| group.attributes(*id).promote && !roster.removed.contains(&id.0));
             let change = roster.next_change(&group, leaving);
+            has_settled |= !is_copying && change.is_none();
             left.extend((is_copying || change.is_some()).then_some(slot.id));
             match change {
                 Some(change) if changing < CHANGING_MAX || matches!(change, MemberChange::Remove(_)) => {
@@ -144,11 +149,23 @@ impl Host {
                 Some(_) | None => changing += usize::from(is_copying),
             }
         }
+        self.note_moving(left.len(), has_settled);
         lock(&self.site.unsettled).extend(left);
         if has_asked {
             self.wake_engine();
         }
         has_asked || changing > 0
+    }
+
+    fn note_moving(&self, groups: usize, has_settled: bool) {
+        let now = self.site.now();
+        if has_settled || groups == 0 {
+            self.moving.progressed(now, None);
+        }
+        if groups > 0 {
+            self.moving.expect_by(now + STALLED_AFTER);
+            self.moving.failed(format_args!("a membership change is stuck in {groups} of the tenants' Raft groups"));
+        }
     }
 
     /// The voters of the cluster, as the first members of a group.

@@ -30,6 +30,7 @@
 //! | `files` | the directory of one tenant |
 //! | `usage` | what monitoring reads about each tenant |
 //! | `backup_age` | how far a tenant's backups lag behind its data |
+//! | `duties` | the deadlines of the tenants' background work |
 //! | `leaders` | spreads the leaderships over the members |
 //!
 //! This module is internal to the program `kontiki`: its items can change in any version.
@@ -39,6 +40,7 @@ mod backup_age;
 mod backups;
 mod copying;
 mod cpu;
+mod duties;
 mod effort;
 mod error;
 mod fences;
@@ -70,6 +72,7 @@ pub use crate::snapshot_file::replay_snapshot;
 pub use admin::{Change, Port, Replace, Which};
 pub use backup_age::{BackupAge, BackupSurvey};
 pub use cpu::run_yielding;
+pub use duties::BackupLimits;
 pub use effort::Breadth;
 pub use error::{TenantError, check_name};
 pub use former_members::record_former_members;

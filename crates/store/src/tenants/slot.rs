@@ -124,6 +124,11 @@ pub(super) struct Shared {
     pub backups: BackupTracker,
     /// If this member writes the change log: the time up to which it is complete, and whether later changes wait.
     pub change_log: Option<(Duration, bool)>,
+    pub writes_change_log_since: Option<Duration>,
+    /// Why the last attempt to write the change log has failed.
+    pub change_log_failure: Option<String>,
+    /// Since when every attempt to take a backup has failed.
+    pub backup_fails_since: Option<Duration>,
 }
 
 /// A tenant at this member.

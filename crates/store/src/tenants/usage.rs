@@ -45,7 +45,7 @@ pub struct DiskCondition {
     pub is_stalled: bool,
 }
 
-fn position(replica: &Replica) -> Position {
+pub(super) fn position(replica: &Replica) -> Position {
     Position { revision: replica.revision, last_command: replica.last_command }
 }
 
@@ -71,7 +71,13 @@ impl Host {
     pub fn note_change_log(&self, id: u64, report: Option<ChangeLogAge>) {
         let progress = report.map(|report| (self.site.now().saturating_sub(report.age), report.has_unsaved));
         if let Some(slot) = self.slot(id) {
-            slot.shared().change_log = progress;
+            let mut shared = slot.shared();
+            shared.change_log = progress;
+            shared.writes_change_log_since =
+                progress.map(|_| shared.writes_change_log_since.unwrap_or(self.site.now()));
+            if progress.is_none() {
+                shared.change_log_failure = None;
+            }
         }
     }
 

@@ -17,6 +17,9 @@ use crate::error::StoreError;
 use crate::options::AutoCompaction;
 use crate::store::Store;
 
+/// How long a compaction that is due may keep failing.
+const GRACE: Duration = Duration::from_secs(60);
+
 /// A rule with what it has recorded.
 enum Rule {
     Periodic(Periodic),
@@ -67,9 +70,13 @@ impl Rule {
 pub(crate) fn run(store: &Store, auto: AutoCompaction) -> impl Future<Output = ()> + Send + 'static {
     let (clock, parts) = (store.0.environment.clock.clone(), Arc::downgrade(&store.0));
     let revision = store.reader().revision();
+    let tracker = Arc::clone(store.0.link.duties.compaction.get_or_init(Arc::default));
     async move {
         let mut rule = Rule::of(auto, clock.now());
         rule.sample(revision);
+        // Two pauses, so that a failed attempt gets a retry.
+        let allowance = 2 * rule.pause() + GRACE;
+        tracker.expect_by(clock.now() + allowance);
         loop {
             clock.sleep_until(clock.now() + rule.pause()).await;
             let Some(parts) = parts.upgrade() else { return };
@@ -84,12 +91,14 @@ pub(crate) fn run(store: &Store, auto: AutoCompaction) -> impl Future<Output = (
                     Err(StoreError::Operation(OperationError::Compacted)) => {}
                     Err(error) => {
                         tracing::warn!(revision, %error, "automatic compaction failed; will retry");
+                        tracker.failed(format_args!("cannot compact to revision {revision}: {error}"));
                         rule.sample(store.reader().revision());
                         continue;
                     }
                 }
                 rule.done(clock.now(), revision);
             }
+            tracker.progressed(clock.now(), Some(clock.now() + allowance));
             rule.sample(store.reader().revision());
         }
     }
