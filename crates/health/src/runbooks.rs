@@ -131,9 +131,11 @@ pub mod sharded {
     pub const CLOCK_SKEW: &str = "docs/sharded/runbooks/clock-skew.md";
     pub const DATA_CORRUPTION: &str = "docs/sharded/runbooks/data-corruption.md";
     pub const DISK_LOST: &str = "docs/sharded/runbooks/disk-lost.md";
+    pub const DUTY_OVERDUE: &str = "docs/sharded/runbooks/duty-overdue.md";
     pub const QUORUM_LOST: &str = "docs/sharded/runbooks/quorum-lost.md";
     pub const STORE_DOWN: &str = "docs/sharded/runbooks/store-down.md";
     pub const STORE_FULL: &str = "docs/sharded/runbooks/store-full.md";
+    pub const STUCK_TRANSACTION: &str = "docs/sharded/runbooks/stuck-transaction.md";
     pub const WRONG_CLUSTER: &str = "docs/sharded/runbooks/wrong-cluster.md";
 
     pub const ADD_REMOVE_STORES: &str = "docs/sharded/add-remove-stores.md";
@@ -141,6 +143,7 @@ pub mod sharded {
     pub const CLIENTS: &str = "docs/sharded/clients.md";
     pub const COMMANDS: &str = "docs/sharded/commands.md";
     pub const GARBAGE_COLLECTION: &str = "docs/sharded/garbage-collection.md";
+    pub const RENEW_CERTIFICATES: &str = "docs/sharded/renew-certificates.md";
     pub const RESTORE: &str = "docs/sharded/restore.md";
     pub const ZONES: &str = "docs/sharded/zones.md";
 

@@ -89,6 +89,17 @@ impl ChangeLog {
         self.chain(backup.at).last().map_or(backup.at, |last| last.until)
     }
 
+    /// The first and the last moment of each period that can be restored from these backups. The earliest is first.
+    pub fn restorable(&self, backups: &[Backup]) -> Vec<(Timestamp, Timestamp)> {
+        let mut periods: Vec<(Timestamp, Timestamp)> = Vec::new();
+        for backup in backups {
+            if periods.last().is_none_or(|(_, until)| *until < backup.at) {
+                periods.push((backup.at, self.reach(backup)));
+            }
+        }
+        periods
+    }
+
     /// The latest timestamp in any file.
     pub fn end(&self) -> Option<Timestamp> {
         self.segments.iter().map(|segment| segment.until).max()

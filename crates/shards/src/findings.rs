@@ -241,17 +241,18 @@ fn replication(cluster: &ClusterStatus) -> Option<Finding> {
     let serving = cluster.stores.iter().filter(|store| store.info.state == StoreState::Serving).count() as u64;
     let wanted = count(cluster.replicas, "replica");
     if serving < cluster.replicas {
-        return Some(
-            Finding::note(
-                format!(
-                    "Each range should have {wanted}, but the cluster has only {}.",
-                    count(serving, "serving store")
-                ),
-                "Add a store with `kontiki store --join`, or lower the replication factor with `kontiki ranges \
-                 replicas`.",
-            )
-            .see(sharded::ADD_REMOVE_STORES),
-        );
+        // A cluster that has always been this small is meant to be. One that has lost stores has lost redundancy.
+        let is_lost = |store: &StoreStatus| match store.info.state {
+            StoreState::Serving => false,
+            StoreState::Draining => !store.is_up,
+            StoreState::Removed => true,
+        };
+        let what =
+            format!("Each range should have {wanted}, but the cluster has only {}.", count(serving, "serving store"));
+        let advice = "Add a store with `kontiki store --join`, or lower the replication factor with `kontiki ranges \
+                      replicas`.";
+        let is_problem = cluster.stores.iter().any(is_lost);
+        return Some(Finding { is_problem, what, advice: advice.to_owned() }.see(sharded::ADD_REMOVE_STORES));
     }
     // A store that is down has a finding of its own, and this only follows from it.
     let is_any_down = cluster.stores.iter().any(|store| store.replicas > 0 && !store.is_up);
@@ -304,6 +305,7 @@ pub fn range_state(cluster: &ClusterStatus, range: &RangeInfo) -> String {
         (Some(voters), _) => format!("moving to {}", list(voters)),
         (None, Some(leader)) if range.leader != Some(leader) => format!("handing over to {leader}"),
         _ if (up as u64) < cluster.replicas => format!("{up} of {} replicas", cluster.replicas),
+        _ if range.leader.is_none() => "leader unknown".to_owned(),
         _ => String::new(),
     }
 }
@@ -348,6 +350,7 @@ mod tests {
         };
         let stores = voters.iter().map(store).collect();
         let range = RangeInfo { descriptor: Descriptor { voters, ..Descriptor::default() }, ..RangeInfo::default() };
+        let range = RangeInfo { leader: Some(StoreId(1)), ..range };
         let placement = range.clone();
         (ClusterStatus { stores, placement, ranges: 1, replicas: 3, balancing: true, ..Default::default() }, range)
     }

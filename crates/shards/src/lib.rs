@@ -21,6 +21,7 @@ mod greeting;
 #[doc(hidden)]
 pub mod health;
 mod incarnations;
+mod jobs;
 mod lock;
 mod machine;
 #[cfg(unix)]

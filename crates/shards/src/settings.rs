@@ -7,6 +7,8 @@ use kontiki_raft::Settings as RaftSettings;
 
 /// A store counts as up if it has missed fewer reports than this.
 const MISSED_REPORTS: u32 = 4;
+/// The grace period of background duties, in report intervals.
+const GRACE_REPORTS: u32 = 60;
 
 /// The settings of a store. They should be the same in a whole cluster, except for the quota and the memory.
 #[derive(Clone, Copy, Debug)]
@@ -42,6 +44,11 @@ impl Settings {
     /// tolerates is not an outage.
     pub(crate) fn silence_max(&self) -> Duration {
         (self.report_interval * MISSED_REPORTS).max(self.election_timeout())
+    }
+
+    /// How long a background duty may be late before it is overdue. A single request that times out is never enough.
+    pub(crate) fn duty_grace(&self) -> Duration {
+        (self.report_interval * GRACE_REPORTS).max(self.request_timeout * 3 / 2)
     }
 
     /// The settings with which the engine runs.

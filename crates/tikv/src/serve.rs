@@ -58,7 +58,7 @@ pub async fn serve_with_limits(
 #[inline(never)]
 fn begin(store: Store, options: ServerOptions, limits: Limits) -> io::Result<Serving> {
     let mut serving = Serving::default();
-    let server = Box::new(Server::new(store, options.connector, options.console, &serving));
+    let server = Box::new(Server::new(store, options.tls.clone(), options.connector, options.console, &serving));
     serving.run(server.store.tend(server.client.clone()));
     #[cfg(feature = "console")]
     if server.console {

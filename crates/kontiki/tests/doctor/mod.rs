@@ -4,7 +4,7 @@
 mod bundle;
 mod cluster;
 mod load;
-mod machine;
+pub mod machine;
 mod reported;
 
 use std::process::Stdio;

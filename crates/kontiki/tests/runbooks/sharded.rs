@@ -86,7 +86,11 @@ async fn a_zone_a_disk_and_then_a_majority_are_lost() {
     shell.until(&recover, |is_done, _| is_done);
     assert_eq!(shell.run("kontiki ranges get greeting"), "hello\n");
     shell.until(&quorum.commands(), |is_saved, _| is_saved);
-    shell.until(&quorum.commands(), |is_healthy, _| is_healthy);
+    let verification = quorum.commands();
+    shell.until(&verification, |is_healthy, said| !is_healthy && said.contains("only 1 serving store"));
+    let to = format!("--backup-to={}", dir.path().join("backups").display());
+    let _added = ["--zone=b", "--zone=c"].map(|zone| Store::ready(&[zone, &to, &stores[0].join()]));
+    shell.until(&verification, |is_healthy, _| is_healthy);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,7 +1,7 @@
 //! Makes one backup: captures the ranges, has each saved, and writes the manifest. This blocks.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -38,6 +38,8 @@ pub struct Plan {
     pub by_stores: bool,
     pub saved_ranges: AtomicU64,
     pub all_ranges: AtomicU64,
+    /// True while it waits for the ranges, and not for the destination.
+    pub is_capturing: AtomicBool,
 }
 
 /// Makes a backup outside the schedule. With `keep`, only this many of its kind stay.
@@ -81,7 +83,9 @@ fn attempt(repository: &Repository, client: &Client, plan: &Plan) -> Result<(Bac
     if let Some(newest) = backups.last().filter(|newest| newest.at >= at) {
         return Err(BackupError::FilesFromTheFuture(newest.at));
     }
+    plan.is_capturing.store(true, Relaxed);
     let (captured, head) = host.wait(Captured::take_after(client, host.entropy.draw(), at, RESOLVE_TIMEOUT))??;
+    plan.is_capturing.store(false, Relaxed);
     let saving = Saving { repository, client, plan, captured: &captured, at, previous: &previous };
     let pieces = host.wait(saving.all_ranges())?;
     host.wait(captured.end())?;

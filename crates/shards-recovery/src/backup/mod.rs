@@ -4,8 +4,10 @@
 //! - [`recorder`] saves the changes in between, along one [`timeline`].
 //! - [`service`] does all that in a running store. The stores give each other [`orders`], and check with [`agreement`] that they
 //!   use the same destination and keys.
+//! - [`duties`] tells the cluster's health whether the work is on schedule, and what can be restored.
 
 mod agreement;
+mod duties;
 mod layers;
 pub mod make;
 pub mod orders;

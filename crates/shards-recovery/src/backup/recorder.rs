@@ -9,6 +9,7 @@ use kontiki_shards::backup::{Block, BlockWriter, HOLD_SERVICE};
 use kontiki_shards::{Client, Feed, Placement, Policy, Request, Response, Setting, Span, Store, TxnError};
 use kontiki_txn::{KeyError, Timestamp};
 
+use super::duties::Monitor;
 use super::timeline::{self, Files};
 use crate::error::BackupError;
 use crate::repository::{Repository, Segment};
@@ -43,6 +44,7 @@ pub struct Context<'s> {
     pub store: &'s Store,
     pub client: &'s Client,
     pub repository: &'s Repository,
+    pub monitor: &'s Monitor,
 }
 
 impl Context<'_> {
@@ -135,7 +137,7 @@ impl<'s> Recorder<'s> {
     /// Reads the changes up to now, and writes a segment if the last one is older than `interval`. After an error the recorder is
     /// useless, and a new one begins where the files end.
     pub fn step(&mut self, interval: Duration) -> Result<(), BackupError> {
-        let Context { store, client, repository } = self.context;
+        let Context { store, client, repository, .. } = self.context;
         let host = &repository.host;
         if self.held.is_none_or(|held| host.now() >= held + IDLE_INTERVAL) {
             self.context.wait(store.hold_safe_point(HOLD_SERVICE.into(), self.saved, HOLD_SECONDS))?;
@@ -161,7 +163,11 @@ impl<'s> Recorder<'s> {
     }
 
     fn read_changes(&mut self) -> Result<(), BackupError> {
-        let changes = match self.context.wait(self.feed.next()) {
+        let Context { monitor, repository, .. } = self.context;
+        monitor.state().awaits_feed = true;
+        let batch = self.context.wait(self.feed.next());
+        monitor.state().awaits_feed = false;
+        let changes = match batch {
             Ok(batch) => batch.changes,
             Err(BackupError::Cluster(TxnError::Key(refusal))) if matches!(*refusal, KeyError::TooOld { .. }) => {
                 return Err(BackupError::ChangesCollected);
@@ -172,6 +178,7 @@ impl<'s> Recorder<'s> {
         if !changes.is_empty() {
             self.open.add(&Block::Changes(changes));
             self.has_changes = true;
+            monitor.state().changes.advanced = repository.host.now();
         }
         Ok(())
     }

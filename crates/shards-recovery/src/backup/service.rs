@@ -16,6 +16,7 @@ use kontiki_shards::{Client, DiscontinuityCause, Error, Store};
 use kontiki_txn::Timestamp;
 use tokio::sync::watch;
 
+use super::duties::{Listing, Monitor};
 use super::make::{self, Plan};
 use super::recorder::{Context, LEADER_CHECK, READ_INTERVAL, Recorder, is_in_charge};
 use super::{agreement, layers, retention};
@@ -29,6 +30,8 @@ const LONGEST_RETRY: Duration = Duration::from_secs(60);
 const CALL: Duration = Duration::from_secs(1);
 /// The outcome of an order is kept this long, in case its response was lost.
 const OUTCOMES_KEPT: Duration = Duration::from_secs(60);
+/// How often the monitor looks at the role of this store and at the running backup.
+const OBSERVATION_INTERVAL: Duration = Duration::from_secs(1);
 
 /// An order that was begun.
 #[derive(Clone)]
@@ -61,6 +64,7 @@ struct Service {
     schedule: Schedule,
     orders: Mutex<Orders>,
     recording: Mutex<Option<Recording>>,
+    monitor: Monitor,
 }
 
 /// Stops the threads of a host when the future that owns it is dropped.
@@ -76,6 +80,7 @@ impl Drop for StopOnDrop {
 pub async fn run(host: Host, store: Store, client: Client, schedule: Schedule) {
     let _stop = StopOnDrop(host.clone());
     store.backup_status().interval_ms = milliseconds(schedule.interval);
+    store.backup_status().changes_interval_ms = schedule.changes_interval.map_or(0, milliseconds);
     store.backup_status().recipients = schedule.destination.recipients().to_owned();
     let repository =
         Repository { host: host.clone(), destination: schedule.destination.clone(), cluster: store.cluster() };
@@ -86,6 +91,13 @@ pub async fn run(host: Host, store: Store, client: Client, schedule: Schedule) {
         schedule,
         orders: Mutex::default(),
         recording: Mutex::default(),
+        monitor: Monitor::default(),
+    });
+    let weak = Arc::downgrade(&service);
+    service.store.report_backups_with(move || {
+        let service = weak.upgrade()?;
+        service.observe();
+        Some(service.monitor.report(&service.store, &service.repository, &service.schedule))
     });
     let weak = Arc::downgrade(&service);
     service.store.handle_backups_with(move |order| {
@@ -100,7 +112,10 @@ pub async fn run(host: Host, store: Store, client: Client, schedule: Schedule) {
     };
     start("backup", Subject::Backups, |service| Scheduler::new(service.host(), &service.schedule).run(service));
     start("backup-changes", Subject::Changes, |service| drop(service.keep_recording()));
-    std::future::pending::<()>().await;
+    loop {
+        service.observe();
+        host.pause(OBSERVATION_INTERVAL).await;
+    }
 }
 
 impl Service {
@@ -109,7 +124,24 @@ impl Service {
     }
 
     fn context(&self) -> Context<'_> {
-        Context { store: &self.store, client: &self.client, repository: &self.repository }
+        Context { store: &self.store, client: &self.client, repository: &self.repository, monitor: &self.monitor }
+    }
+
+    fn observe(&self) {
+        self.monitor.observe(self.host().now(), is_in_charge(&self.store));
+        let recording = *self.recording();
+        if let (Some(listing), Some(Recording { since, saved })) = (&mut self.monitor.state().listing, recording) {
+            listing.extend(since, saved);
+        }
+    }
+
+    /// Finds out what can be restored, if the backups have changed. A failure only leaves that unknown.
+    fn take_inventory(&self, backups: &[Backup]) {
+        let is_known = self.monitor.state().listing.as_ref().is_some_and(|listing| listing.backups == backups);
+        if !is_known {
+            let listing = self.repository.change_log().ok().map(|log| Listing::new(backups.to_vec(), &log, false));
+            self.monitor.state().listing = listing;
+        }
     }
 
     fn recording(&self) -> MutexGuard<'_, Option<Recording>> {
@@ -267,6 +299,7 @@ impl Service {
         loop {
             let next_step = self.host().now() + interval.min(READ_INTERVAL);
             recorder.step(interval)?;
+            self.monitor.state().changes.succeeded = Some(self.host().now());
             publish(&recorder);
             self.note(Subject::Changes, None);
             *has_gap = false;
@@ -289,7 +322,7 @@ impl scheduler::Subject for Service {
     }
 
     fn survey(&self) -> Result<Survey<Backup>, BackupError> {
-        let backups = self.repository.backups()?;
+        let backups = self.repository.backups().inspect_err(|_| self.monitor.state().listing = None)?;
         let newest_ms = backups.last().map_or(0, |newest| newest.at.physical());
         let before_ms = std::mem::replace(&mut self.store.backup_status().last_success_ms, newest_ms);
         if before_ms > 0 && newest_ms == 0 {
@@ -301,8 +334,10 @@ impl scheduler::Subject for Service {
             earliest.is_none() && !self.store.backup_status().problems.contains_key(&Subject::Changes);
         if !is_in_charge(&self.store) || awaits_recorder {
             self.note(Subject::Sharing, None);
+            self.monitor.state().listing = None;
             return Ok(Survey::Standby);
         }
+        self.take_inventory(&backups);
         let now = self.host().wait(self.client.timestamp())??;
         let Some(last) = backups.iter().rfind(|backup| backup.is_scheduled && Some(backup.at) >= earliest) else {
             return Ok(Survey::NoBackup);
@@ -317,7 +352,11 @@ impl scheduler::Subject for Service {
         if recording.saved <= newest.at || recording.since > newest.at {
             return Ok(None);
         }
-        let reached = self.repository.change_log()?.reach(newest);
+        let log = self.repository.change_log()?;
+        let reached = log.reach(newest);
+        let backups = self.monitor.state().listing.as_ref().map(|listing| listing.backups.clone());
+        let listing = backups.map(|backups| Listing::new(backups, &log, reached < recording.saved));
+        self.monitor.state().listing = listing;
         Ok((reached < recording.saved).then_some(BackupError::ChangesGone(reached)))
     }
 
@@ -329,9 +368,11 @@ impl scheduler::Subject for Service {
             Err(problem) => return Err(problem),
             Ok(()) => self.note(Subject::Sharing, None),
         }
-        let plan = Plan { is_scheduled: true, by_stores: true, ..Plan::default() };
+        let plan = Arc::new(Plan { is_scheduled: true, by_stores: true, ..Plan::default() });
+        self.monitor.state().plan = Arc::downgrade(&plan);
         let (backup, made) = make::make(&self.repository, &self.client, &plan)?;
         self.store.backup_status().last_success_ms = backup.at.physical();
+        self.monitor.state().backup.succeeded = Some(self.host().now());
         tracing::info!(file = made.file, ranges = made.ranges, bytes = made.written, "saved and verified a backup");
         Ok(Some(backup))
     }

@@ -54,13 +54,7 @@ impl Catalog {
 
     /// The earliest is first.
     pub fn windows(&self) -> Vec<Window> {
-        let mut windows: Vec<Window> = Vec::new();
-        for backup in &self.backups {
-            if windows.last().is_none_or(|last| last.until < backup.at) {
-                windows.push(Window { from: backup.at, until: self.log.reach(backup) });
-            }
-        }
-        windows
+        self.log.restorable(&self.backups).into_iter().map(|(from, until)| Window { from, until }).collect()
     }
 
     /// Reads the manifest, and checks that all files are there.

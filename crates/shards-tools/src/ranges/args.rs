@@ -80,6 +80,9 @@ pub(super) enum Command {
         /// Clear the preference, and spread leaders across all zones
         #[arg(long, conflicts_with = "prefer")]
         prefer_none: bool,
+        /// Accept that the cluster now spans fewer than three zones, so that this no longer degrades its health
+        #[arg(long, conflicts_with_all = ["prefer", "prefer_none"])]
+        accept_fewer: bool,
     },
     /// Show the range that contains a key
     Locate {

@@ -55,7 +55,8 @@ async fn answer(args: &RangesArgs) -> Result<Answer, Failure> {
     match command {
         Command::List { store } => status::list(&open().await?, store.map(StoreId)).await,
         Command::Stores => Ok(status::stores(&open().await?).await),
-        Command::Zones { prefer, prefer_none: false } if prefer.is_empty() => zones::list(&open().await?).await,
+        Command::Zones { accept_fewer: true, .. } => zones::accept_fewer(&open().await?).await,
+        Command::Zones { prefer, prefer_none: false, .. } if prefer.is_empty() => zones::list(&open().await?).await,
         Command::Zones { prefer, .. } => zones::prefer(&open().await?, prefer).await,
         Command::Locate { key, form } => status::locate(&open().await?, key, form).await,
         Command::Split { keys, form } => administration::split(&open().await?, keys, form).await,

@@ -8,7 +8,7 @@ use kontiki_cli::Failure;
 use kontiki_cli::output::gotext::size;
 use kontiki_cli::output::table::Table;
 use kontiki_health::{ClusterHealth, State, exact_size, runbooks};
-use kontiki_shards::health::Health;
+use kontiki_shards::health::{Health, forget_stale_leaders};
 use kontiki_shards::{ClusterStatus, Level, Placement, Policy, RangeInfo, Span, StoreId, StoreState, StoreStatus};
 use kontiki_tikv::operator::findings::{self, Finding, count};
 use kontiki_tikv::operator::json;
@@ -71,7 +71,9 @@ fn summary(status: &ClusterStatus, verdict: &ClusterHealth) -> String {
 pub async fn stores(cluster: &Cluster) -> Answer {
     // The stores are listed also while placement has no majority.
     let policy = tokio::time::timeout(POLICY_TIMEOUT, cluster.client.policy()).await;
-    let (policy, stores) = (policy.ok().and_then(Result::ok).unwrap_or_default(), &cluster.status.stores);
+    let policy = policy.ok().and_then(Result::ok).unwrap_or_default();
+    // Placement's records can be stale. They are all that a user gets who may not ask the stores themselves.
+    let stores = cluster.health().await.map_or_else(|_| cluster.status.stores.clone(), |health| health.status.stores);
     let labelled = |store: &StoreStatus| {
         let mut json = json::store(store);
         json["labels"] = json::labels(policy.labels(store.info.id));
@@ -115,9 +117,12 @@ fn store_table<'a>(stores: impl Iterator<Item = &'a StoreStatus>, policy: &Polic
 
 pub async fn list(cluster: &Cluster, store: Option<StoreId>) -> Result<Answer, Failure> {
     store.map(|store| cluster.store(store)).transpose()?;
-    let mut ranges = cluster.client.ranges(Span::default()).await.map_err(failed)?;
+    let (status, mut ranges) = match cluster.health().await {
+        Ok(health) if !health.ranges.is_empty() => (health.status, health.ranges),
+        Ok(_) | Err(_) => (cluster.status.clone(), cluster.client.ranges(Span::default()).await.map_err(failed)?),
+    };
     ranges.retain(|range| store.is_none_or(|store| range.descriptor.has(store)));
-    Ok(of_ranges(&cluster.status, &ranges))
+    Ok(of_ranges(&status, &ranges))
 }
 
 pub fn of_ranges(status: &ClusterStatus, ranges: &[RangeInfo]) -> Answer {
@@ -153,7 +158,8 @@ pub async fn locate(cluster: &Cluster, key: &OsStr, flags: &KeyFlags) -> Result<
         let bound = form.bound(&key).map_err(Failure::arguments)?;
         cluster.find(Placement::Locate(bound)).await?.ok_or_else(unexpected)
     };
-    let range = find(cluster.form(flags, Form::encoded())?).await?;
+    let mut range = find(cluster.form(flags, Form::encoded())?).await?;
+    forget_stale_leaders(&cluster.status, std::slice::from_mut(&mut range));
     let mut text = range_table(&cluster.status, std::slice::from_ref(&range));
     // Near a bound, the two kinds of keys without a keyspace can be in different ranges.
     if flags.keyspace.is_none() && !flags.txn && !flags.raw_v1 && !range.descriptor.span.contains(&key) {

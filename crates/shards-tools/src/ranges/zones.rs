@@ -76,3 +76,17 @@ pub async fn prefer(cluster: &Cluster, wanted: &[String]) -> Result<Answer, Fail
     };
     Ok(Answer::new(preference(wanted) + partly + off, json!({ "prefer": wanted })))
 }
+
+pub async fn accept_fewer(cluster: &Cluster) -> Result<Answer, Failure> {
+    let policy = cluster.client.policy().await.map_err(failed)?;
+    let mut zones = by_zone(&cluster.status, &policy);
+    zones.retain(|zone, stores| zone.is_some() && stores.iter().any(|store| store.info.state == StoreState::Serving));
+    if zones.len() >= 3 {
+        let advice = "If a zone is permanently lost, drain and remove its stores first.";
+        let problem = format!("the cluster still has stores in {} zones", zones.len());
+        return Err(Failure::error(problem).advising(Some(advice.to_owned())));
+    }
+    cluster.client.decide(&Decision::SpannedThreeZones(false)).await.map_err(failed)?;
+    let text = "The cluster is not expected to survive a zone outage until it spans three zones again.";
+    Ok(Answer::new(text, json!({ "zone_count": zones.len() })))
+}

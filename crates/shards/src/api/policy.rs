@@ -57,6 +57,8 @@ pub struct Policy {
     pub stores: BTreeMap<StoreId, Profile>,
     /// The zones in which leaders should be, the best first.
     pub leader_zones: Vec<String>,
+    /// True if the stores have been in three or more zones. The cluster is then expected to survive a zone outage.
+    pub has_spanned_three_zones: bool,
     /// The keyspaces that have limits, by their numbers.
     pub keyspaces: BTreeMap<u32, KeyspaceLimits>,
     /// The keyspaces that have been deleted, by their numbers.
@@ -89,6 +91,8 @@ pub enum Decision {
     Revoke(String, Right),
     /// Sets [`Policy::restored`].
     Restored(Timestamp),
+    /// Sets [`Policy::has_spanned_three_zones`].
+    SpannedThreeZones(bool),
 }
 
 impl Decision {
@@ -99,6 +103,8 @@ impl Decision {
             Decision::LeaderZones(zones) => {
                 ("leader-zones".to_owned(), Some(zones.join("\n")).filter(|text| !text.is_empty()))
             }
+            // It is among the stores' settings, so that a backup does not carry it into another cluster.
+            Decision::SpannedThreeZones(is_so) => ("store/three-zones".to_owned(), is_so.then(String::new)),
             Decision::Keep(number, keep) => (format!("keep/{number}"), keep.map(|keep| keep.as_millis().to_string())),
             Decision::Quota(number, bytes) => (format!("quota/{number}"), bytes.map(|bytes| bytes.to_string())),
             Decision::Grant(name, right) => (format!("right/{right}/{name}"), Some(String::new())),
@@ -218,6 +224,7 @@ impl Policy {
 
     fn take(&mut self, key: &str, value: &str) -> Option<()> {
         match key.split_once('/').unwrap_or((key, "")) {
+            ("store", "three-zones") => self.has_spanned_three_zones = true,
             ("store", id) => drop(self.stores.insert(StoreId(id.parse().ok()?), Profile::read(value))),
             ("leader-zones", "") => self.leader_zones = value.lines().map(str::to_owned).collect(),
             ("restored", "") => self.restored = Timestamp(value.parse().ok()?),

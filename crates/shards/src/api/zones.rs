@@ -98,8 +98,14 @@ impl Survival {
     pub fn of(cluster: &ClusterStatus, ranges: &[RangeInfo], policy: &Policy) -> Vec<Survival> {
         let stores = || cluster.stores.iter().filter(|store| store.info.state != StoreState::Removed);
         let up: BTreeSet<StoreId> = stores().filter(|store| store.is_up).map(|store| store.info.id).collect();
-        let groups: BTreeSet<&[StoreId]> =
-            ranges.iter().chain([&cluster.placement]).map(|range| &range.descriptor.voters[..]).collect();
+        let mut groups = BTreeSet::from([&cluster.placement.descriptor.voters[..]]);
+        for range in ranges {
+            // In the last step of a move, the old and the new replica are both listed as voters. Judging that joint
+            // configuration as one quorum would make every rebalancing look like a loss of redundancy.
+            let voters = &range.descriptor.voters;
+            let planned = range.plan.voters.as_ref().filter(|planned| planned.iter().all(|id| voters.contains(id)));
+            groups.insert(&planned.unwrap_or(voters)[..]);
+        }
         let of_level = |level: Level| {
             let place = |store: &StoreId| policy.labels(*store).down_to(level);
             let mut vital = BTreeSet::new();

@@ -13,6 +13,9 @@ mod manifest;
 
 use std::collections::BTreeMap;
 
+use kontiki_health::duty;
+use serde::{Deserialize, Serialize};
+
 pub use blocks::{Block, BlockReader, BlockWriter, FileError};
 pub use capture::{CaptureError, Captured, Head};
 pub use contents::{Contents, SkippedValues};
@@ -27,6 +30,8 @@ pub const HOLD_SERVICE: &str = "kontiki-backups";
 pub struct Status {
     /// Zero if the store makes none.
     pub interval_ms: u64,
+    /// Zero if it keeps no change log.
+    pub changes_interval_ms: u64,
     /// The time of day of the newest good one, or zero.
     pub last_success_ms: u64,
     pub failures: u64,
@@ -36,6 +41,35 @@ pub struct Status {
     pub saved_until_ms: u64,
     /// What fails at present, and why.
     pub problems: BTreeMap<Subject, String>,
+}
+
+/// What the backup service of a store contributes to the cluster's health.
+#[derive(Clone, Debug)]
+pub struct Report {
+    pub backup: duty::Status,
+    /// `None` without a change log.
+    pub change_log: Option<duty::Status>,
+    /// Only the store that runs the schedule has this, and only while it can list the destination.
+    pub inventory: Option<Inventory>,
+}
+
+/// What the backup destination holds. Times are in milliseconds since 1970.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Inventory {
+    pub destination: String,
+    pub interval_ms: u64,
+    pub count: u64,
+    pub latest_ms: Option<u64>,
+    /// The most recent periods that can be restored, the earliest first.
+    pub restorable: Vec<Period>,
+}
+
+/// Every moment of it can be restored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Period {
+    pub from_ms: u64,
+    pub to_ms: u64,
 }
 
 /// The parts of the work that can fail.

@@ -18,6 +18,12 @@ pub(super) fn of(cluster: &ClusterStatus, ranges: &[RangeInfo], policy: &Policy)
         found.push(Finding::note(what, "Choose other zones with `kontiki ranges zones --prefer`.").see(sharded::ZONES));
     }
     if zones.is_empty() {
+        if policy.has_spanned_three_zones {
+            let what = "The stores no longer have zone labels, so replicas are not kept in different zones.";
+            let advice = "Restart the stores with --zone. If the change is intended, run `kontiki ranges zones \
+                          --accept-fewer`.";
+            found.push(Finding::problem(what, advice).see(sharded::ZONES));
+        }
         return found;
     }
     let mut spellings = BTreeMap::new();
@@ -35,29 +41,45 @@ pub(super) fn of(cluster: &ClusterStatus, ranges: &[RangeInfo], policy: &Policy)
         let what = format!("These stores have no zone label and are treated as one zone: {}.", list(&without));
         found.push(Finding::note(what, "Restart them with --zone.").see(sharded::ZONES));
     }
+    found.extend(exposure(cluster, ranges, policy, &zones));
+    found
+}
+
+/// The finding for a cluster that would not survive the loss of one of its `zones`. That is a problem if the cluster is set
+/// up to survive it, or once was.
+fn exposure(cluster: &ClusterStatus, ranges: &[RangeInfo], policy: &Policy, zones: &BTreeSet<&str>) -> Option<Finding> {
+    // A store that is down is a problem of its own, until its replicas have been replaced.
+    if cluster.stores.iter().any(|store| !store.is_up && store.replicas > 0) {
+        return None;
+    }
     let survival = Survival::of(cluster, ranges, policy).into_iter().find(|survival| survival.level == Level::Zone);
-    // A store that is down has a finding of its own.
-    let Some(vital) = survival.and_then(|it| it.vital.into_iter().next()).filter(|_| serving().all(|it| it.is_up))
-    else {
-        return found;
-    };
-    let advice = if zones.len() < 3 {
+    let vital = survival?.vital.into_iter().next()?;
+    let live = cluster.stores.iter().filter(|store| store.is_up && store.info.state == StoreState::Serving);
+    let live: BTreeSet<&str> = live.filter_map(|store| policy.labels(store.info.id).get(Level::Zone)).collect();
+    // Even at best, some zone has this many replicas. The others must be a majority.
+    let most_in_a_zone = cluster.replicas.div_ceil(zones.len().max(3) as u64);
+    let has_enough_replicas = 2 * most_in_a_zone < cluster.replicas;
+    let is_expected = has_enough_replicas && (zones.len() >= 3 || policy.has_spanned_three_zones);
+    let spanned = count(zones.len() as u64, "zone");
+    let advice = if zones.len() < 3 && is_expected {
         format!(
-            "The stores span {}. Surviving a zone outage requires at least three.",
-            count(zones.len() as u64, "zone")
+            "The stores now span only {spanned}. Add stores until there are three zones again. If the change is \
+             intended, run `kontiki ranges zones --accept-fewer`."
         )
-    } else if cluster.replicas < 3 {
-        "Raise the replication factor with `kontiki ranges replicas 3`.".to_owned()
+    } else if zones.len() < 3 {
+        format!("The stores span {spanned}. Surviving a zone outage requires at least three.")
+    } else if !has_enough_replicas {
+        let enough = (cluster.replicas + 1).max(3);
+        format!("Raise the replication factor with `kontiki ranges replicas {enough}`.")
+    } else if let Some(lost) = zones.difference(&live).next().filter(|_| live.len() < 3) {
+        format!("No store in zone {lost} is up. Bring its stores back, or add stores in another zone.")
     } else if !cluster.balancing {
         "Allow replicas to move with `kontiki ranges balance on`.".to_owned()
     } else {
         "Wait while replicas move to the other zones. The stores in those zones need enough free space.".to_owned()
     };
-    found.push(
-        Finding::note(format!("Losing zone {vital} would make some or all keys unavailable."), advice)
-            .see(sharded::ZONES),
-    );
-    found
+    let what = format!("Losing zone {vital} would make some or all keys unavailable.");
+    Some(Finding { is_problem: is_expected, what, advice }.see(sharded::ZONES))
 }
 
 /// Which losses the cluster survives, as a sentence. Empty if no store has a label.

@@ -2,17 +2,17 @@
 
 use std::time::Duration;
 
-use crate::findings::duration;
+use crate::backup::Inventory;
+use crate::health::duties::DutyReport;
 use crate::{Client, Error, Request, Store, StoreId, StoreState, Warning};
 use futures_util::future::{join, join_all};
+use kontiki_health::duty::Status;
 use serde::{Deserialize, Serialize};
 
 /// Time limit for each of its questions. They are asked at the same time.
 const TIMEOUT: Duration = Duration::from_millis(900);
 /// A store tries the ports of so many others, so that the work grows no faster than the cluster.
 const TRIED_MAX: usize = 4;
-/// A backup may take so long, beyond two intervals.
-const BACKUP_GRACE_MS: u64 = 600_000;
 
 /// The state of a store at this moment. New fields are added with a default, because it travels as JSON.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -37,10 +37,18 @@ pub struct Checkup {
     pub backup_problems: Vec<String>,
     /// If it has a schedule for backups, the public keys for which it encrypts them.
     pub backup_keys: Option<String>,
+    /// What the backup destination holds, if this store runs the schedule.
+    pub backups: Option<Inventory>,
+    pub duties: Vec<DutyReport>,
 }
 
 impl Checkup {
+    /// Examines a store that uses no TLS.
     pub async fn of(store: &Store, client: &Client) -> Checkup {
+        Checkup::with_certificates(store, client, None).await
+    }
+
+    pub async fn with_certificates(store: &Store, client: &Client, certificates: Option<Status>) -> Checkup {
         let stores = store.stores().borrow().clone();
         let mut others: Vec<_> =
             stores.iter().filter(|it| it.state != StoreState::Removed && it.id != store.id()).map(|it| it.id).collect();
@@ -59,26 +67,15 @@ impl Checkup {
             unconnected.retain(|other| still.contains(other));
         }
         let backups = store.backup_status().clone();
-        // A backup that hangs reports no failure.
-        let age = store
-            .time_of_day_ms()
-            .filter(|_| backups.last_success_ms > 0 && store.leads_placement())
-            .map(|now| now.saturating_sub(backups.last_success_ms));
-        let overdue = age.filter(|age| *age > backups.interval_ms.saturating_mul(2).saturating_add(BACKUP_GRACE_MS));
-        let overdue = overdue.map(|age| {
-            format!(
-                "The latest backup is {} old, but the backup interval is {}.",
-                duration(age),
-                duration(backups.interval_ms)
-            )
-        });
         let (warnings, words) = (store.warnings(), |warning: &Warning| (warning.what(), warning.advice()));
         let refuses = |warning: &&Warning| matches!(warning, Warning::DiskFull { .. } | Warning::RefusesClients { .. });
         Checkup {
             is_cut_off: !reaches_placement,
             bytes: store.old_versions(),
-            backup_problems: backups.problems.values().cloned().chain(overdue).collect(),
+            backup_problems: backups.problems.values().cloned().collect(),
             backup_keys: (backups.interval_ms > 0).then_some(backups.recipients),
+            backups: store.backup_report().and_then(|report| report.inventory),
+            duties: DutyReport::all(&store.duties(certificates.as_ref())),
             does_disk_hang: store.does_disk_hang(),
             is_disk_full: warnings.contains(&Warning::DiskFull { store: store.id() }),
             connected: store.connected(),

@@ -4,6 +4,7 @@
 #![allow(missing_docs)]
 
 mod checkup;
+mod duties;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -11,12 +12,15 @@ use std::time::Duration;
 use crate::{Client, Closure, ClusterStatus, Placement, RangeInfo, Request, Response, Setting, Span};
 use crate::{StoreId, StoreInfo, StoreLoad, StoreState, StoreStatus};
 use futures_util::future::{BoxFuture, join_all, join3};
+use kontiki_health::duty::Duty;
 use kontiki_health::runbooks::{attach, sharded, split};
 use kontiki_health::{ClusterHealth, Condition, Group, Member, Observation, Product, Remedy, State, Trouble, judge};
 
 use crate::api::{Policy, Survival};
+use crate::backup::Inventory;
 use crate::findings::{self, Finding};
 pub use checkup::Checkup;
+pub use duties::{ClusterDuty, DutyReport};
 
 /// Longest wait for a store. It takes up to a second for its own questions.
 const TIMEOUT: Duration = Duration::from_millis(1_500);
@@ -64,6 +68,10 @@ pub struct Health {
     pub old_bytes: u64,
     /// True if a store has a schedule for backups.
     pub has_backups: bool,
+    /// What the backup destination holds, if the store that runs the schedule could tell.
+    pub backups: Option<Inventory>,
+    /// The background duties of the stores that have answered.
+    pub duties: Vec<ClusterDuty>,
 }
 
 impl Health {
@@ -169,16 +177,44 @@ fn correct(
             (store.leaders, store.load.requests) = (0, 0);
         }
     }
+    forget_stale_leaders(status, ranges);
+    // A store that cannot reach placement cannot tell it that it has stopped leading.
+    let is_cut_off = |store: &StoreId| checkups.get(store).is_some_and(|checkup| checkup.is_cut_off);
     for range in ranges.iter_mut() {
-        range
-            .leader
-            .take_if(|leader| !findings::is_up(status, *leader) || !findings::has_majority(status, &range.descriptor));
+        range.leader.take_if(|leader| is_cut_off(leader));
     }
+    let live = |range: &RangeInfo| range.descriptor.voters.iter().filter(|id| findings::is_up(status, **id)).count();
+    let under_replicated = ranges.iter().filter(|range| (live(range) as u64) < status.replicas).count();
+    status.under_replicated = status.under_replicated.max(under_replicated as u64);
     // Placement remembers the last leader of each range, also if that cannot lead any more.
     for store in status.stores.iter_mut().filter(|_| !ranges.is_empty() || !is_confirmed) {
         store.leaders = ranges.iter().filter(|range| range.leader == Some(store.info.id)).count() as u64;
     }
-    status.placement.leader.take_if(|_| !is_confirmed);
+    let can_lead = |leader: &StoreId| is_confirmed && findings::is_up(status, *leader) && !is_cut_off(leader);
+    status.placement.leader = status.placement.leader.filter(can_lead);
+}
+
+/// Clears the recorded leader of each range that this leader cannot be leading any more.
+pub fn forget_stale_leaders(status: &ClusterStatus, ranges: &mut [RangeInfo]) {
+    for range in ranges {
+        let has_majority = findings::has_majority(status, &range.descriptor);
+        range.leader.take_if(|leader| !has_majority || !findings::is_up(status, *leader));
+    }
+}
+
+/// Which outages the cluster would survive. A store that runs but cannot vote is no help in one.
+fn survival(
+    mut status: ClusterStatus,
+    ranges: &[RangeInfo],
+    policy: &Policy,
+    checkups: &BTreeMap<StoreId, Checkup>,
+) -> Vec<Survival> {
+    for store in &mut status.stores {
+        if checkups.get(&store.info.id).is_some_and(|it| it.is_cut_off || it.does_disk_hang || it.is_disk_full) {
+            store.is_up = false;
+        }
+    }
+    Survival::of(&status, ranges, policy)
 }
 
 fn conclude(
@@ -276,7 +312,16 @@ fn conclude(
         let (action, _) = split(&finding.advice);
         Trouble { stops_writes, what: finding.what, action: action.to_owned() }
     };
-    let backups: BTreeSet<&String> = checkups.values().flat_map(|checkup| &checkup.backup_problems).collect();
+    let duties = duties::gather(checkups);
+    let mut backups: BTreeSet<&String> = checkups.values().flat_map(|checkup| &checkup.backup_problems).collect();
+    for duty in &duties {
+        let Some(finding) = duty.finding() else { continue };
+        // An expired certificate explains unreachable stores. The other duties suffer from those, so they come later.
+        let is_root_cause = Duty::named(&duty.report.name) == Some(Duty::Certificates);
+        found.insert(if is_root_cause { 0 } else { found.len() }, finding);
+        // A failure that has made its duty overdue is reported only once.
+        backups.retain(|problem| duty.report.cause.as_ref() != Some(*problem));
+    }
     let advice = "Check the backup flags and the backup destination. The stores retry automatically; to retry \
                   immediately, run `kontiki ranges backups now`.";
     found.extend(
@@ -299,7 +344,7 @@ fn conclude(
         recovery: "run `kontiki ranges recover`".to_owned(),
     };
     let policy = Policy::read(marks);
-    let survival = if ranges.is_empty() { Vec::new() } else { Survival::of(&status, &ranges, &policy) };
+    let survival = if ranges.is_empty() { Vec::new() } else { survival(status.clone(), &ranges, &policy, checkups) };
     let add = |(all, old): (u64, u64), it: &Checkup| (all.saturating_add(it.bytes.0), old.saturating_add(it.bytes.1));
     let bytes = checkups.values().fold((0, 0), add);
     found.extend(findings::old_versions(&status, &policy, bytes));
@@ -312,6 +357,8 @@ fn conclude(
         policy,
         survival,
         old_bytes: bytes.1,
+        duties,
+        backups: checkups.values().filter(|checkup| !checkup.is_cut_off).find_map(|checkup| checkup.backups.clone()),
         has_backups: checkups.values().any(|checkup| checkup.backup_keys.is_some()),
     }
 }

@@ -101,6 +101,9 @@ impl Node {
         let opening = move || Ok((open(&locked, &mut identity, setup, how)?, identity));
         let (Opened { store, engine, inbox, tasks }, identity) = on_thread(&dir, opening).await?;
         store.watch_files(directory.watch()?);
+        if let Some(tls) = peer_tls.clone() {
+            store.watch_peer_certificates(move || [tls.acceptor.certificates(), tls.connector.certificates()].concat());
+        }
         store.change_profile(|own| *own = profile);
         refuse_twin(&store, &peer_url, peer_tls.as_ref(), &dir).await?;
 

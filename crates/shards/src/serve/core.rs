@@ -15,6 +15,7 @@ use kontiki_world::before;
 use tokio::sync::{Notify, oneshot};
 
 use crate::api::{Counters, Descriptor, Error, RangeId, StoreId, StoreLoad};
+use crate::jobs::Jobs;
 use crate::lock::lock;
 use crate::machine::{Machine, stop};
 use crate::question::{Health, Heard};
@@ -78,6 +79,11 @@ pub struct Core {
     pub takeover_begun: Notify,
     pub backup_handler: OnceLock<BackupHandler>,
     pub backup_status: Mutex<crate::backup::Status>,
+    /// Set if the store has a backup schedule. It returns `None` once the backup service has stopped.
+    pub backup_reporter: OnceLock<Box<dyn Fn() -> Option<crate::backup::Report> + Send + Sync>>,
+    pub jobs: Jobs,
+    /// Set if the store uses TLS with its peers.
+    pub peer_certificates: OnceLock<Box<dyn Fn() -> Vec<kontiki_tls::CertificateInUse> + Send + Sync>>,
     /// Only a store on a real disk has this.
     pub are_files_gone: OnceLock<Box<dyn Fn() -> bool + Send + Sync>>,
     /// The connections to the other stores, if they are real.
@@ -164,6 +170,9 @@ impl Core {
             takeover_begun: Notify::new(),
             backup_handler: OnceLock::new(),
             backup_status: Mutex::default(),
+            backup_reporter: OnceLock::new(),
+            jobs: Jobs::new(Arc::clone(&shared.clock), shared.settings.duty_grace()),
+            peer_certificates: OnceLock::new(),
             are_files_gone: OnceLock::new(),
             transport: OnceLock::new(),
             shared,

@@ -29,12 +29,20 @@ impl Storage {
             (false, false) => Effort::Usual,
         };
         let before = tree.written().1;
-        let has_merged = self.attempt(|| tree.compact(effort))? == Some(true);
+        let outcome = self.attempt(|| tree.compact(effort))?;
+        self.is_compaction_stuck.store(outcome.is_none(), Relaxed);
+        let has_merged = outcome == Some(true);
         // The last step may have written little, but it has shown that nothing is left.
         let paid = if has_merged { (tree.written().1 - before) / AMPLIFICATION } else { u64::MAX };
         self.debt.store(self.debt.load(Relaxed).saturating_sub(paid), Relaxed);
         self.publish(&tree, false);
         Ok(has_merged)
+    }
+
+    /// Why checkpoints or compaction cannot write their tables at present.
+    pub fn write_failure(&self) -> Option<String> {
+        let is_stuck = self.is_stuck() || self.is_compaction_stuck.load(Relaxed);
+        if is_stuck { lock(&self.postponed_by).clone() } else { None }
     }
 
     pub(super) fn review_room(&self) {

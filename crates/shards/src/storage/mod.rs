@@ -79,6 +79,10 @@ pub struct Storage {
     next_area: AtomicU32,
     /// True if the last checkpoint has found no space.
     is_stuck: AtomicBool,
+    /// True if the last step of compaction could not be written.
+    is_compaction_stuck: AtomicBool,
+    /// Why the last write that was postponed had failed.
+    postponed_by: Mutex<Option<String>>,
     /// Set when nothing may be saved any more.
     failure: OnceLock<String>,
     /// Notified when compaction may have something to do.
@@ -169,6 +173,8 @@ impl Storage {
             written: Mutex::default(),
             next_area: AtomicU32::new(next_area.unwrap_or(1)),
             is_stuck: AtomicBool::new(false),
+            is_compaction_stuck: AtomicBool::new(false),
+            postponed_by: Mutex::default(),
             failure: OnceLock::new(),
             has_work: Notify::new(),
         };
@@ -343,14 +349,19 @@ impl Storage {
             return Err(Fault(failure.clone()));
         }
         loop {
-            match change() {
+            let error = match change() {
                 Ok(done) => return Ok(Some(done)),
-                Err(Error::Full { .. }) if self.room.give_up_reserve() => {}
-                Err(Error::Full { .. }) => return Ok(None),
+                Err(error) => error,
+            };
+            match &error {
+                Error::Full { .. } if self.room.give_up_reserve() => continue,
+                Error::Full { .. } => {}
                 // The directory was deleted or moved. The open files may be the last copy, so reads and backups must go on.
-                Err(Error::Io { source, .. }) if source.kind() == ErrorKind::NotFound => return Ok(None),
-                Err(error) => return Err(self.fail(view::fault(error))),
+                Error::Io { source, .. } if source.kind() == ErrorKind::NotFound => {}
+                _ => return Err(self.fail(view::fault(error))),
             }
+            *lock(&self.postponed_by) = Some(error.to_string());
+            return Ok(None);
         }
     }
 

@@ -2,6 +2,7 @@
 
 mod backups;
 mod disk;
+mod duties;
 mod garbage;
 mod meetings;
 mod open;

@@ -17,6 +17,7 @@ use kontiki_txn::{Kind, LockInfo, Read, Reply, Timestamp};
 use crate::api::Span;
 use crate::bug::{self, planted};
 use crate::client::{Client, Progress, TxnError};
+use crate::jobs::Job;
 use crate::lock::lock;
 use crate::serve::blockers::Blocker;
 use crate::serve::core::Core;
@@ -33,6 +34,7 @@ const LOCKS_AT_A_TIME: u32 = if cfg!(debug_assertions) { 8 } else { 1_024 };
 
 pub async fn run(core: &Core, client: &Client, stuck: &PendingRanges) {
     loop {
+        core.jobs.round(Job::Blockers);
         core.pause(core.settings.report_interval).await;
         let now = core.now();
         lock(&core.blockers).retain(|_, blocker| now < blocker.last_seen + FORGOTTEN_AFTER);

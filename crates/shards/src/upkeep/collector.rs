@@ -3,10 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use kontiki_txn::Timestamp;
+use kontiki_health::span;
+use kontiki_txn::{KeyError, Timestamp};
 
 use crate::api::{Hold, Scope, Span};
+use crate::backup::HOLD_SERVICE;
 use crate::client::{Client, TxnError};
+use crate::jobs::{Job, Obstacle};
+use crate::lock::lock;
 use crate::serve::core::Core;
 use crate::serve::safe_points::before;
 use crate::upkeep::deleted_keyspaces;
@@ -17,10 +21,16 @@ const STEPS: u32 = 8;
 const STEP_MAX: Duration = Duration::from_secs(3_600);
 /// Reports between a failure and the next attempt.
 const REPORTS_AFTER_FAILURE: u32 = 10;
+/// A step searches every range for locks, and may take this much longer for each.
+const SEARCH_PER_RANGE: Duration = Duration::from_millis(50);
+/// The hold of a healthy change log lags by up to this much beyond its interval: an idle log is written once a minute,
+/// and the hold is renewed once a minute.
+const CHANGE_LOG_LAG: Duration = Duration::from_secs(150);
 
 pub async fn run(core: &Core, client: &Client) {
     let mut has_failed = false;
     loop {
+        core.jobs.round(Job::Collector);
         core.pause(core.settings.report_interval * if has_failed { REPORTS_AFTER_FAILURE } else { 1 }).await;
         let removal = deleted_keyspaces::advance(core, client).await;
         let result = step(core, client).await.and(removal);
@@ -28,19 +38,67 @@ pub async fn run(core: &Core, client: &Client) {
             tracing::warn!(%error, "garbage collection of old versions failed; retrying");
         }
         has_failed = result.is_err();
+        match result {
+            Ok(()) => core.jobs.set_obstacle(Job::Collector, oldest_hold(core)),
+            Err(error) => core.jobs.set_failure(Job::Collector, Some(explain(&error))),
+        }
     }
 }
 
-async fn step(core: &Core, client: &Client) -> Result<(), TxnError> {
-    let leads = core.placement.state().led_by(core.id()).is_some();
-    let Some(time) = core.time().filter(|_| leads && core.closure().is_none() && core.has_encoded_keys()) else {
-        return Ok(());
+/// Whoever may monitor the cluster reads this, so a lock is named by its transaction and not by its key.
+fn explain(error: &TxnError) -> String {
+    if let TxnError::Key(refusal) = error
+        && let KeyError::Locked(blocking) = &**refusal
+    {
+        return format!("a lock of transaction {} holds back the safe point", blocking.start);
+    }
+    format!("cannot advance the safe point: {error}")
+}
+
+/// The service safe point that has held back a step for the longest time. Its age follows from its timestamp, so a restart or
+/// a new leader does not begin the count again.
+fn oldest_hold(core: &Core) -> Option<Obstacle> {
+    let millis = time_if_in_charge(core)?;
+    let now = Timestamp::of_millis(millis);
+    let change_log_lag = CHANGE_LOG_LAG + Duration::from_millis(lock(&core.backup_status).changes_interval_ms);
+    let policy = core.policy();
+    let table = core.table();
+    let usual = policy.keep(table.stores.values());
+    let obstacle = |(held, hold): (Scope, Hold)| {
+        let scopes = table.scopes_in(&Span::default()).into_iter().filter(|scope| table.overlap(*scope, held));
+        let keep = scopes.filter_map(|scope| policy.promised(scope).or(usual)).min()?;
+        let wanted = before(millis, if hold.service == HOLD_SERVICE { keep.max(change_log_lag) } else { keep });
+        hold.blocks(wanted, now).then(|| Obstacle {
+            cause: format!(
+                "the service safe point of \"{}\" is {} old, but old versions should be kept for only {}",
+                hold.service.escape_ascii(),
+                span((millis - hold.safe_point.physical()) as f64 / 1e3),
+                span(keep.as_secs_f64())
+            ),
+            age: Duration::from_millis(wanted.physical() - hold.safe_point.physical()),
+            tolerated: (keep / STEPS).min(STEP_MAX) + core.settings.duty_grace(),
+        })
     };
-    if due(core, time.earliest_ms).is_empty() {
+    let obstacles = table.settings.values().filter_map(Hold::read_scoped).filter_map(obstacle);
+    obstacles.max_by_key(|obstacle| (obstacle.age > obstacle.tolerated, obstacle.age))
+}
+
+/// The time of day in milliseconds, if this store has to raise the safe points.
+fn time_if_in_charge(core: &Core) -> Option<u64> {
+    let leads = core.placement.state().led_by(core.id()).is_some();
+    let time = core.time().filter(|_| leads && core.closure().is_none() && core.has_encoded_keys())?;
+    Some(time.earliest_ms)
+}
+
+async fn step(core: &Core, client: &Client) -> Result<(), TxnError> {
+    let Some(time_ms) = time_if_in_charge(core) else { return Ok(()) };
+    if due(core, time_ms).is_empty() {
         return Ok(());
     }
+    let ranges = core.table().ranges.all().len();
+    core.jobs.round_with(Job::Collector, SEARCH_PER_RANGE * ranges as u32);
     // Either may be ahead, and then would make versions look older than they are.
-    let millis = core.timestamps(1, core.deadline()).await?.physical().min(time.earliest_ms);
+    let millis = core.timestamps(1, core.deadline()).await?.physical().min(time_ms);
     core.collect_garbage(client, &due(core, millis)).await
 }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use kontiki_world::before;
 
+use crate::jobs::Job;
 use crate::serve::core::Core;
 use crate::shared::StoreContext;
 
@@ -23,6 +24,7 @@ pub async fn run(core: Arc<Core>) {
     let (mut saved, mut busy) = ((core.now(), storage.checkpoints()), (core.now(), 0));
     let (mut was_full, mut listed) = (false, core.now());
     loop {
+        core.jobs.round(Job::Compaction);
         let now = core.now();
         if saved.1 != storage.checkpoints() {
             saved = (now, storage.checkpoints());
@@ -47,6 +49,7 @@ pub async fn run(core: Arc<Core>) {
             shared.storage.maintain(is_idle, shared.is_log_full.load(Relaxed))
         });
         let has_more = step.await == Some(true);
+        core.jobs.set_failure(Job::Compaction, storage.write_failure());
         log_change(&core, &mut was_full);
         if !has_more {
             before(&*core.clock, core.now() + interval, storage.has_work.notified()).await;

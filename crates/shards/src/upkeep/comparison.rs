@@ -8,6 +8,7 @@ use kontiki_world::before;
 
 use crate::api::{StoreId, Warning};
 use crate::clocks::{Reading, Report};
+use crate::jobs::Job;
 use crate::lock::lock;
 use crate::question::{Answer, Question};
 use crate::serve::core::Core;
@@ -15,6 +16,7 @@ use crate::serve::core::Core;
 pub async fn run(core: Arc<Core>) {
     let (mut logged, mut pause) = (Vec::new(), core.settings.engine.tick);
     loop {
+        core.jobs.round(Job::Comparison);
         let began = core.now();
         compare(&core).await;
         let refuses_clients = core.foreign_stores.refusal(|| core.now()).is_some();

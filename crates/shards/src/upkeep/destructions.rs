@@ -4,17 +4,22 @@ use std::sync::Arc;
 
 use crate::api::{Discontinuity, Error};
 use crate::command::Command;
+use crate::jobs::Job;
 use crate::serve::core::Core;
 
 pub async fn run(core: Arc<Core>) {
     loop {
+        core.jobs.round(Job::Destructions);
         core.pause(core.settings.report_interval).await;
         let policy = core.policy();
+        let mut failure = None;
         for record in policy.discontinuities.iter().filter(|record| record.is_unfinished()) {
             if let Err(error) = close(&core, record).await {
                 tracing::debug!(%error, "cannot mark an interrupted DeleteRange operation as finished; will retry");
+                failure = Some(format!("an interrupted DeleteRange operation cannot be finished: {error}"));
             }
         }
+        core.jobs.set_failure(Job::Destructions, failure);
     }
 }
 

@@ -11,6 +11,7 @@ use kontiki_txn::Fault;
 
 use crate::api::{Column, RangeId, Row, StoreId};
 use crate::command::Command;
+use crate::jobs::Job;
 use crate::question::{Answer, Question};
 use crate::replica::{Mismatch, Replica};
 use crate::serve::core::Core;
@@ -30,6 +31,7 @@ pub async fn propose(core: Arc<Core>) {
         return std::future::pending().await;
     }
     loop {
+        core.jobs.round(Job::DigestProposals);
         let is_shared = |replica: &Arc<Replica>| {
             replica.state().led_by(core.id()).is_some_and(|record| !record.other_voters(core.id()).is_empty())
         };
@@ -49,7 +51,7 @@ pub async fn propose(core: Arc<Core>) {
 
 pub async fn compare(core: Arc<Core>) {
     loop {
-        core.undigested.bell.notified().await;
+        core.jobs.idle_until(Job::Digests, core.undigested.bell.notified()).await;
         let replicas: Vec<_> = core.undigested.take().into_iter().filter_map(|id| core.replica(id)).collect();
         futures_util::future::join_all(replicas.iter().map(|replica| compare_one(&core, replica))).await;
     }

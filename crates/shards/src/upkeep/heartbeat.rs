@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use crate::api::{Profile, Span, StoreLoad};
 use crate::command::Update;
+use crate::jobs::Job;
 use crate::lock::lock;
 use crate::question::{Answer, Question};
 use crate::serve::core::Core;
@@ -14,6 +15,7 @@ pub async fn run(core: Arc<Core>) {
     let mut counted = (core.now(), 0);
     let (mut recorded, mut saved) = (core.stores.subscribe(), core.policy());
     loop {
+        core.jobs.round(Job::Heartbeat);
         let (now, requests) = (core.now(), core.counts.requests.load(Relaxed));
         let rate = (requests - counted.1) * 1_000 / ((now - counted.0).as_millis() as u64).max(1);
         counted = (now, requests);

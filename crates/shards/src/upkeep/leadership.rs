@@ -7,6 +7,7 @@ use kontiki_raft::{GroupId, NodeId};
 
 use crate::api::StoreId;
 use crate::bug::{self, planted};
+use crate::jobs::Job;
 use crate::lock::lock;
 use crate::serve::core::Core;
 
@@ -21,6 +22,7 @@ pub async fn run(core: Arc<Core>) {
     let silence_max = core.silence_max() + 2 * election;
     let (mut next_round, mut backoff) = (core.now(), 1);
     loop {
+        core.jobs.round(Job::Leadership);
         core.pause(interval.min(election) / 2).await;
         let is_cut_off = core.now() >= lock(&core.heard).0.max(core.started) + silence_max;
         let is_unfit = core.has_wrong_clock(core.id()) || core.foreign_stores.refusal(|| core.now()).is_some();

@@ -8,6 +8,7 @@ use kontiki_world::before;
 
 use crate::api::{Error, Plan, RangeId, StoreId};
 use crate::command::{Command, Update};
+use crate::jobs::Job;
 use crate::placement::spread::Locations;
 use crate::record::Record;
 use crate::replica::Replica;
@@ -20,8 +21,9 @@ const MERGES_MAX: usize = 8;
 pub async fn run(core: Arc<Core>) {
     let mut frozen = BTreeSet::new();
     loop {
+        core.jobs.round(Job::Merges);
         if frozen.is_empty() {
-            core.frozen.bell.notified().await;
+            core.jobs.idle_until(Job::Merges, core.frozen.bell.notified()).await;
         } else {
             before(&*core.clock, core.now() + core.settings.report_interval / 10, core.frozen.bell.notified()).await;
         }

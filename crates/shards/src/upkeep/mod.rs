@@ -1,5 +1,7 @@
 //! The tasks of a store that no client waits for. Each looks at the present state, does the next step, and looks again. So
 //! none of them has anything to remember when a leader changes or the process ends.
+//!
+//! Every task is listed with its [`Job`], which names its duty. A task that does not report its rounds becomes overdue.
 
 mod blockers;
 mod collector;
@@ -9,8 +11,10 @@ mod deleted_keyspaces;
 mod destructions;
 mod digests;
 mod heartbeat;
+mod lags;
 mod leadership;
 mod merges;
+mod redundancy;
 mod repairs;
 mod replicas;
 mod reports;
@@ -23,9 +27,10 @@ mod versions;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 
-use futures_util::future::{join3, select};
+use futures_util::future::{BoxFuture, join_all, select};
 
 use crate::client::Client;
+use crate::jobs::Job;
 use crate::lock::lock;
 use crate::serve::core::Core;
 use crate::shared::PendingRanges;
@@ -34,24 +39,29 @@ use crate::shared::PendingRanges;
 pub type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 pub fn tasks(core: &Arc<Core>) -> Vec<Task> {
-    vec![
-        Box::pin(heartbeat::run(Arc::clone(core))),
-        Box::pin(comparison::run(Arc::clone(core))),
-        Box::pin(leadership::run(Arc::clone(core))),
-        Box::pin(reports::run(Arc::clone(core))),
-        Box::pin(replicas::run(Arc::clone(core))),
-        Box::pin(merges::run(Arc::clone(core))),
-        Box::pin(sizes::run(Arc::clone(core))),
-        Box::pin(versions::run(Arc::clone(core))),
-        Box::pin(compaction::run(Arc::clone(core))),
-        Box::pin(repairs::run(Arc::clone(core))),
-        Box::pin(repairs::scrub(Arc::clone(core))),
-        Box::pin(digests::propose(Arc::clone(core))),
-        Box::pin(digests::compare(Arc::clone(core))),
-        Box::pin(scheduler::run(Arc::clone(core))),
-        Box::pin(takeover::run(Arc::clone(core))),
-        Box::pin(destructions::run(Arc::clone(core))),
-    ]
+    let tasks: Vec<(Job, Task)> = vec![
+        (Job::Heartbeat, Box::pin(heartbeat::run(Arc::clone(core)))),
+        (Job::Comparison, Box::pin(comparison::run(Arc::clone(core)))),
+        (Job::Leadership, Box::pin(leadership::run(Arc::clone(core)))),
+        (Job::Reports, Box::pin(reports::run(Arc::clone(core)))),
+        (Job::Replicas, Box::pin(replicas::run(Arc::clone(core)))),
+        (Job::Merges, Box::pin(merges::run(Arc::clone(core)))),
+        (Job::Sizes, Box::pin(sizes::run(Arc::clone(core)))),
+        (Job::Versions, Box::pin(versions::run(Arc::clone(core)))),
+        (Job::Compaction, Box::pin(compaction::run(Arc::clone(core)))),
+        (Job::Repairs, Box::pin(repairs::run(Arc::clone(core)))),
+        (Job::Scrub, Box::pin(repairs::scrub(Arc::clone(core)))),
+        (Job::DigestProposals, Box::pin(digests::propose(Arc::clone(core)))),
+        (Job::Digests, Box::pin(digests::compare(Arc::clone(core)))),
+        (Job::Scheduler, Box::pin(scheduler::run(Arc::clone(core)))),
+        (Job::Takeover, Box::pin(takeover::run(Arc::clone(core)))),
+        (Job::Destructions, Box::pin(destructions::run(Arc::clone(core)))),
+    ];
+    let supervised = |(job, task): (Job, Task)| -> Task {
+        let core = Arc::clone(core);
+        Box::pin(async move { core.jobs.supervise(job, task).await })
+    };
+    tasks.into_iter().map(supervised).collect()
 }
 
 /// The work that needs other stores. It ends when the store has stopped, because the client may keep the store alive.
@@ -65,11 +75,16 @@ pub fn with_client(core: Arc<Core>, client: Client) -> Task {
         let client = Arc::new(client);
         *lock(&core.own_client) = Arc::downgrade(&client);
         let stuck = PendingRanges::default();
-        let work = join3(
-            collector::run(&core, &client),
-            resolver::run(&core, &client, &stuck),
-            blockers::run(&core, &client, &stuck),
-        );
+        let tasks: Vec<(Job, BoxFuture<'_, ()>)> = vec![
+            (Job::Collector, Box::pin(collector::run(&core, &client))),
+            (Job::Resolver, Box::pin(resolver::run(&core, &client, &stuck))),
+            (Job::Blockers, Box::pin(blockers::run(&core, &client, &stuck))),
+        ];
+        let mut supervised = Vec::new();
+        for (job, task) in tasks {
+            supervised.push(core.jobs.supervise(job, task));
+        }
+        let work = join_all(supervised);
         select(pin!(work), pin!(stopped)).await;
     })
 }

@@ -8,7 +8,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
 
 use kontiki_engine::Event;
 use kontiki_lsm::Damage;
@@ -16,6 +15,7 @@ use kontiki_raft::{GroupId, NodeId};
 use kontiki_txn::Fault;
 use kontiki_world::before;
 
+use crate::jobs::Job;
 use crate::lock::lock;
 use crate::record::Record;
 use crate::replica::{Mismatch, Replica};
@@ -23,8 +23,8 @@ use crate::serve::core::Core;
 use crate::storage::meta::{self, Kind};
 use crate::storage::{Area, REPLACE, View};
 
-/// Longest pause of the search, so that a small store is read more often than it has to be.
-const SCRUB_PAUSE_MAX: Duration = Duration::from_secs(60);
+/// Longest pause of the search in reports, so that a small store is read more often than it has to be.
+const SCRUB_PAUSE_REPORTS: u32 = 60;
 
 /// Reads all tables once in the time that the engine takes for the log.
 pub async fn scrub(core: Arc<Core>) {
@@ -34,8 +34,11 @@ pub async fn scrub(core: Arc<Core>) {
     }
     loop {
         let total = core.storage.saved().totals().disk_bytes.max(1) as f64;
-        let pause =
-            engine.scrub_round.mul_f64((engine.scrub_bytes as f64 / total).min(1.0)).min(SCRUB_PAUSE_MAX).max(interval);
+        let pause = engine
+            .scrub_round
+            .mul_f64((engine.scrub_bytes as f64 / total).min(1.0))
+            .clamp(interval, interval * SCRUB_PAUSE_REPORTS);
+        core.jobs.round_with(Job::Scrub, pause);
         core.pause(pause).await;
         let bytes = engine.scrub_bytes.max((total * pause.div_duration_f64(engine.scrub_round)) as u64);
         let work = core.in_background(move |shared| {
@@ -49,6 +52,7 @@ pub async fn scrub(core: Arc<Core>) {
 pub async fn run(core: Arc<Core>) {
     let mut logged = BTreeSet::new();
     loop {
+        core.jobs.round(Job::Repairs);
         let damage = core.storage.damage();
         for block in damage.iter().filter(|block| logged.insert((block.path.clone(), block.offset))) {
             tracing::error!(

@@ -12,6 +12,7 @@ use kontiki_world::before;
 use crate::api::{Descriptor, Epoch, Plan, RangeId, RangeInfo, Span, StoreId};
 use crate::codec::encode;
 use crate::command::Update;
+use crate::jobs::Job;
 use crate::lock::lock;
 use crate::machine::Machine;
 use crate::placement::members::{self, Step, Wanted};
@@ -38,6 +39,7 @@ pub async fn run(core: Arc<Core>) {
     };
     let (mut next_round, mut next_try, mut open) = (core.now(), core.now(), BTreeSet::new());
     loop {
+        core.jobs.round(Job::Replicas);
         let until = if open.is_empty() { next_round } else { next_round.min(next_try) };
         before(&*core.clock, until, core.replanned.bell.notified()).await;
         let mut due = core.replanned.take();

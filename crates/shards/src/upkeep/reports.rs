@@ -6,6 +6,7 @@ use kontiki_world::before;
 
 use crate::api::{RangeId, RangeInfo};
 use crate::command::Update;
+use crate::jobs::Job;
 use crate::replica::Replica;
 use crate::serve::core::Core;
 
@@ -17,6 +18,7 @@ const LOAD_STEP: u64 = 20;
 pub async fn run(core: Arc<Core>) {
     let mut next_round = core.now();
     loop {
+        core.jobs.round(Job::Reports);
         before(&*core.clock, next_round, core.unreported.bell.notified()).await;
         let mut replicas: Vec<_> = core.unreported.take().into_iter().filter_map(|id| core.replica(id)).collect();
         // Leaders report at once. The round makes up for lost reports, and for ranges that need placement to get a leader.

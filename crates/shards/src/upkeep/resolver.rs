@@ -18,15 +18,17 @@ use futures_util::{StreamExt, stream};
 use kontiki_txn::Timestamp;
 use kontiki_world::before;
 
-use crate::api::{Claim, ExtendedRequest, ExtendedResponse, Resolved, Span, StoreId};
+use crate::api::{Claim, ExtendedRequest, ExtendedResponse, RangeId, Resolved, Span, StoreId};
 use crate::bug::{self, planted};
 use crate::client::Client;
+use crate::jobs::Job;
 use crate::lock::lock;
 use crate::replica::Replica;
 use crate::serve::core::Core;
 use crate::serve::routing::RequestContext;
 use crate::shared::PendingRanges;
 use crate::upkeep::blockers::STUCK_MS;
+use crate::upkeep::lags::Lags;
 
 /// Ranges that somebody follows get so many rounds in the time between two reports. All others get one,
 const ROUNDS_FOR_FEEDS: u32 = 5;
@@ -48,11 +50,14 @@ struct Candidate {
 
 pub async fn run(core: &Core, client: &Client, stuck: &PendingRanges) {
     let (interval, mut next_for_all) = (core.settings.report_interval, core.now());
+    let mut lags = Lags::default();
     loop {
+        core.jobs.round_with(Job::Resolver, next_for_all.saturating_sub(core.now()));
         before(&*core.clock, next_for_all, core.followed.bell.notified()).await;
         let (began, followed) = (core.now(), core.followed.take());
         let mut replicas: Vec<Arc<Replica>> = followed.iter().filter_map(|id| core.replica(*id)).collect();
-        if began >= next_for_all {
+        let is_for_all = began >= next_for_all;
+        if is_for_all {
             let (all, millis) = (core.ranges(), core.time().map_or(0, |time| time.earliest_ms));
             next_for_all = began + interval * (1 + all.len() / RANGES_PER_REPORT) as u32;
             all.iter().for_each(|replica| replica.state().commits.tidy(began, millis));
@@ -62,19 +67,36 @@ pub async fn run(core: &Core, client: &Client, stuck: &PendingRanges) {
         }
         replicas.retain(|replica| replica.state().led_by(core.id()).is_some());
         if replicas.is_empty() || core.closure().is_some() {
+            if is_for_all {
+                lags = Lags::default();
+                core.jobs.set_obstacle(Job::Resolver, None);
+            }
             continue;
         }
-        if let Ok(now) = core.timestamps(1, core.deadline()).await {
+        lags.begin_round(core, &replicas, &followed);
+        let timestamp = core.timestamps(1, core.deadline()).await;
+        lags.timestamp_error = timestamp.as_ref().err().cloned();
+        if let Ok(now) = timestamp {
             let mut candidates: Vec<Candidate> =
                 replicas.iter().filter_map(|replica| look(core, replica, now)).collect();
             ask_stores(core, client, &mut candidates).await;
             let is_followed = |candidate: &Candidate| followed.contains(&candidate.claim.range);
             let is_stuck = |it: &&Candidate| is_followed(it) && it.resolved.at.physical() + STUCK_MS < now.physical();
             stuck.add(candidates.iter().filter(is_stuck).map(|candidate| candidate.claim.range));
+            // If the other stores cannot confirm, a range is woken only for a reader, or before it falls far behind.
+            let may_wake = |it: &Candidate| is_followed(it) || lags.is_lagging(core, it.claim.range, began);
             let steps: Vec<_> =
-                candidates.iter().map(|candidate| conclude(core, candidate, is_followed(candidate))).collect();
-            stream::iter(steps).buffer_unordered(BARRIERS_MAX).count().await;
+                candidates.iter().map(|candidate| conclude(core, candidate, may_wake(candidate))).collect();
+            let outcomes: Vec<_> = stream::iter(steps).buffer_unordered(BARRIERS_MAX).collect().await;
+            let ended = core.now();
+            for (range, resolved) in outcomes.into_iter().flatten() {
+                lags.confirmed(range, resolved, ended);
+            }
             core.resolved.notify_waiters();
+        }
+        if is_for_all {
+            lags.keep_only(&replicas);
+            core.jobs.set_obstacle(Job::Resolver, lags.obstacle(core));
         }
         core.clock.sleep_until(began + interval / ROUNDS_FOR_FEEDS).await;
     }
@@ -130,11 +152,13 @@ fn timeout(core: &Core) -> Duration {
     core.settings.election_timeout() / 2
 }
 
-async fn conclude(core: &Core, candidate: &Candidate, is_followed: bool) {
+/// Returns the range and its resolved timestamp, if its leader is confirmed.
+async fn conclude(core: &Core, candidate: &Candidate, may_wake: bool) -> Option<(RangeId, Timestamp)> {
     let context = RequestContext { deadline: core.now() + timeout(core), ..core.renewed(&candidate.context) };
     let is_confirmed = candidate.is_settled && 2 * (candidate.confirmations + 1) > candidate.followers.len() + 1;
-    // If the other stores cannot confirm, only a reader is worth waking the range for.
-    if is_confirmed || (is_followed || !candidate.is_settled) && core.barrier(&context).await.is_ok() {
+    if is_confirmed || (may_wake || !candidate.is_settled) && core.barrier(&context).await.is_ok() {
         context.replica.state().resolve(candidate.resolved);
+        return Some((candidate.claim.range, candidate.resolved.at));
     }
+    None
 }

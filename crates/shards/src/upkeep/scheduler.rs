@@ -10,11 +10,13 @@ use kontiki_raft::{Configuration, GroupId, Term};
 
 use crate::api::{Policy, RangeId, StoreId, StoreInfo, StoreLoad, StoreState};
 use crate::command::Update;
+use crate::jobs::Job;
 use crate::lock::lock;
 use crate::placement::balance::{self, Fitness};
 use crate::placement::members::{self, Step, Wanted};
 use crate::placement::spread::Locations;
 use crate::serve::core::Core;
+use crate::upkeep::redundancy::{self, Shortfall};
 
 /// The pause between two rounds grows by its length for every so many ranges.
 const RANGES_PER_PAUSE: usize = 1_000;
@@ -37,7 +39,9 @@ pub async fn run(core: Arc<Core>) {
     let interval = core.settings.report_interval;
     // What the last round saw, if it found nothing to do.
     let mut settled = None;
+    let mut shortfall = Shortfall::default();
     loop {
+        core.jobs.round(Job::Scheduler);
         let ranges = core.table().ranges.all().len();
         core.pause((interval / 10 * (1 + ranges / RANGES_PER_PAUSE) as u32).min(2 * interval)).await;
         // Other stores become members of a forced placement only when it has skipped what the lost ones gave out.
@@ -47,6 +51,11 @@ pub async fn run(core: Arc<Core>) {
         core.finish_bootstrap().await;
         let led =
             core.placement.state().led_by(core.id()).map(|record| (record.configuration.clone(), record.applied.term));
+        if led.is_none() {
+            settled = None;
+            shortfall = Shortfall::default();
+            core.jobs.set_obstacle(Job::Scheduler, None);
+        }
         let heard = lock(&core.heard).0;
         let Some((present, term)) = led.filter(|_| core.now() < heard + 2 * interval) else { continue };
         // The engine applies updates on another thread. If they were counted later, one that this round has missed would count
@@ -71,14 +80,16 @@ pub async fn run(core: Arc<Core>) {
             &wanted,
             leader.filter(|to| globals.balancing && rank(to) < rank(&core.id())),
         );
+        redundancy::remember_zones(&core, &stores, &policy).await;
         let wrong_clocks: Vec<StoreId> = lock(&core.clocks).wrong.keys().copied().collect();
         let inputs = Inputs { term, updates, policy, fitness, wrong_clocks };
         if settled.as_ref() == Some(&inputs) {
             continue;
         }
         let Inputs { policy, fitness, wrong_clocks, .. } = &inputs;
-        let plans =
-            balance::plans(&core.all_ranges(), (&globals, policy), fitness, wrong_clocks, core.settings.range_bytes);
+        let ranges = core.all_ranges();
+        core.jobs.set_obstacle(Job::Scheduler, shortfall.review(&core, &ranges, &stores, fitness));
+        let plans = balance::plans(&ranges, (&globals, policy), fitness, wrong_clocks, core.settings.range_bytes);
         settled = plans.is_empty().then_some(inputs);
         if !plans.is_empty()
             && let Err(error) = core.update(Update::Plans(plans), core.now() + core.settings.election_timeout()).await

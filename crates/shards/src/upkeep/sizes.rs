@@ -9,6 +9,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 
 use crate::api::{Error, RangeId};
+use crate::jobs::Job;
 use crate::record::Usage;
 use crate::replica::Replica;
 use crate::serve::bounds::encoded_bound;
@@ -42,6 +43,7 @@ pub async fn run(core: Arc<Core>) {
     let interval = core.settings.report_interval;
     let (mut last_round, mut searched) = (core.now(), BTreeMap::new());
     loop {
+        core.jobs.round(Job::Sizes);
         core.clock.sleep_until(last_round + interval).await;
         core.publish_encoded_keys().await;
         let period = core.now() - last_round;

@@ -13,6 +13,7 @@ use crate::api::{Discontinuity, DiscontinuityCause, Error, Span};
 use crate::bug::{self, planted};
 use crate::codec::{decode, encode};
 use crate::command::Update;
+use crate::jobs::Job;
 use crate::placement::{KEYSPACE_FLOOR, WINDOW_MS};
 use crate::rescue::IDS_SKIPPED;
 use crate::serve::core::Core;
@@ -33,9 +34,10 @@ pub async fn begin(core: &Core, newest: Timestamp) -> Result<(), Error> {
 
 pub async fn run(core: Arc<Core>) {
     loop {
+        core.jobs.round(Job::Takeover);
         core.pause(core.settings.engine.tick).await;
         if !core.is_taking_over.load(Relaxed) {
-            core.takeover_begun.notified().await;
+            core.jobs.idle_until(Job::Takeover, core.takeover_begun.notified()).await;
         } else if let Err(error) = complete(&core).await {
             tracing::debug!(%error, "the recovery of the placement service is not complete yet");
         }

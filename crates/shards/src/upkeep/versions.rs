@@ -12,6 +12,7 @@ use bytes::Bytes;
 use kontiki_txn::{Census, Timestamp, Write, find_garbage};
 
 use crate::api::{Error, RESTORE_MARK, RangeId};
+use crate::jobs::{Job, Obstacle};
 use crate::record::Usage;
 use crate::serve::core::Core;
 use crate::serve::routing::RequestContext;
@@ -35,20 +36,33 @@ struct Known {
 
 pub async fn run(core: Arc<Core>) {
     let mut known: BTreeMap<RangeId, Known> = BTreeMap::new();
+    // Since when each range has failed in every round. A single failure is normal during a split or a leader change.
+    let mut failing: BTreeMap<RangeId, Duration> = BTreeMap::new();
     loop {
+        core.jobs.round(Job::Versions);
         core.pause(core.settings.report_interval).await;
         if core.table().settings.contains_key(RESTORE_MARK) {
             continue;
         }
         let (mut before, mut budget) = (std::mem::take(&mut known), CENSUS_BYTES_MAX);
+        let failed_before = std::mem::take(&mut failing);
+        let mut oldest: Option<Obstacle> = None;
         for context in core.ranges().iter().filter_map(|replica| core.own_context(replica)) {
             let id = context.replica.id;
             let mut last = before.remove(&id).filter(|last| last.version == context.version);
             if let Err(error) = look(&core, &context, &mut last, &mut budget).await {
                 tracing::debug!(range = id.0, %error, "garbage collection failed for the range; will retry");
+                let since = failed_before.get(&id).copied().unwrap_or_else(|| core.now());
+                failing.insert(id, since);
+                let age = core.now() - since;
+                if oldest.as_ref().is_none_or(|oldest| oldest.age < age) {
+                    let cause = format!("cannot remove the old versions of range {id}: {error}");
+                    oldest = Some(Obstacle { cause, age, tolerated: core.settings.duty_grace() });
+                }
             }
             known.extend(last.map(|last| (id, last)));
         }
+        core.jobs.set_obstacle(Job::Versions, oldest);
     }
 }
 
@@ -72,6 +86,7 @@ async fn look(core: &Core, context: &RequestContext, last: &mut Option<Known>, b
         last.iter_mut().for_each(|last| last.collected = safe_point);
         return Ok(());
     }
+    core.jobs.round(Job::Versions);
     let (version, usage) = (context.version, usage()?);
     *last = Some(Known { version, collected: safe_point, census: core.census(context).await?, usage });
     Ok(())
@@ -80,6 +95,7 @@ async fn look(core: &Core, context: &RequestContext, last: &mut Option<Known>, b
 async fn collect(core: &Core, context: &RequestContext, safe_point: Timestamp) -> Result<(), Error> {
     let mut from = Bytes::new();
     loop {
+        core.jobs.round(Job::Versions);
         let found = find_garbage(&core.rows(context, |_| ())?.0, &from, safe_point, ROWS_AT_A_TIME);
         let (keys, next) = found.map_err(|fault| core.fail(fault))?;
         if !keys.is_empty() {

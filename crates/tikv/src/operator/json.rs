@@ -1,7 +1,7 @@
 //! The cluster as JSON. Timestamps and the ID of the cluster are strings, because many readers round such large numbers.
 
 use kontiki_health::{Condition, State};
-use kontiki_shards::health::Health;
+use kontiki_shards::health::{ClusterDuty, Health};
 use kontiki_shards::{ClusterStatus, Keyspace, Labels, RangeInfo, StoreState, StoreStatus, Survival};
 use serde_json::{Value, json};
 
@@ -52,6 +52,8 @@ pub fn health(health: &Health) -> Value {
     }
     json["old_version_bytes"] = health.old_bytes.into();
     json["survival"] = survival(&health.survival);
+    json["duties"] = health.duties.iter().map(duty).collect();
+    json["backups"] = json!({ "scheduled": health.has_backups, "inventory": health.backups });
     json["verdict"] = json!({
         "state": verdict.state.word(),
         "consequence": verdict.consequence,
@@ -59,6 +61,18 @@ pub fn health(health: &Health) -> Value {
         "spare": verdict.spare,
     });
     json
+}
+
+fn duty(ClusterDuty { store, report, overdue_on }: &ClusterDuty) -> Value {
+    json!({
+        "duty": report.name,
+        "overdue": !overdue_on.is_empty(),
+        "overdue_on": overdue_on,
+        "store": store,
+        "since_progress_ms": report.since_progress_ms,
+        "due_in_ms": report.due_in_ms,
+        "cause": report.cause,
+    })
 }
 
 /// The labels of a store, by their names.

@@ -23,7 +23,6 @@ use crate::services::keys::{at_range, whole};
 use crate::services::outcome::Outcome;
 use crate::services::placement::{members, regions, safe_points};
 use crate::shared::{Method, Server, Share};
-use kontiki_shards::health::Checkup;
 
 /// Answers one request, and counts it. The code of the error is `Unknown` if, and only if, a request for a region may
 /// have taken effect.
@@ -167,7 +166,7 @@ async fn own_call(server: &Server, caller: &Caller, bytes: &[u8]) -> Result<Resp
     if let Some(to) = envelope::unpack_checkup_request(bytes) {
         check_addressee(server, to)?;
         caller.at_once(server).need(Right::Monitor)?;
-        return Ok(envelope::pack_checkup(&Box::pin(Checkup::of(&server.store, &server.client)).await));
+        return Ok(envelope::pack_checkup(&Box::pin(server.checkup()).await));
     }
     if let Some((to, step)) = envelope::unpack_rescue(bytes) {
         check_addressee(server, to)?;

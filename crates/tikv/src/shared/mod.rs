@@ -1,6 +1,7 @@
 //! What all connections and calls share.
 
 mod calls;
+mod health;
 mod method;
 mod share;
 
@@ -8,7 +9,7 @@ use std::sync::Arc;
 
 use kontiki_rpc_server::{ConnectionCounters, Serving};
 use kontiki_shards::{Client, Store};
-use kontiki_tls::Connector;
+use kontiki_tls::{Acceptor, Connector};
 use tokio::sync::watch;
 
 pub(crate) use calls::Calls;
@@ -29,8 +30,10 @@ pub(crate) struct Server {
     pub(crate) client: Client,
     /// For connections to other stores.
     pub(crate) connector: Option<Arc<Connector>>,
+    /// Does the TLS handshakes on the client port.
+    acceptor: Option<Arc<Acceptor>>,
     /// Asks all stores how they are.
-    pub(crate) examiner: Remote,
+    examiner: Remote,
     /// True if the console is served.
     pub(crate) console: bool,
     /// Figures for the plots of the console.
@@ -46,13 +49,20 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    pub(crate) fn new(store: Store, connector: Option<Arc<Connector>>, console: bool, serving: &Serving) -> Server {
+    pub(crate) fn new(
+        store: Store,
+        acceptor: Option<Arc<Acceptor>>,
+        connector: Option<Arc<Connector>>,
+        console: bool,
+        serving: &Serving,
+    ) -> Server {
         let client = crate::remote::client(store.clone(), connector.clone());
         let (calls, budget) = (Calls::default(), Budget::new(LARGE_REQUESTS_BYTES));
         Server {
             store,
             client,
             examiner: Remote::without_endpoints(connector.clone()),
+            acceptor,
             connector,
             console,
             #[cfg(feature = "console")]

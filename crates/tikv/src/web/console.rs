@@ -128,7 +128,7 @@ impl Query {
 }
 
 async fn state(server: &Server, query: &Query) -> Result<Value, Refusal> {
-    let health = Health::look(responses::cluster(&server.store).await?, &server.client, &server.examiner).await;
+    let health = Health::look(responses::cluster(&server.store).await?, &server.client, server).await;
     let (mut state, Health { status: cluster, ranges, .. }) = (json::health(&health), health);
 
     // The map has three numbers for each range. Its leader is 0 if it has none.

@@ -2,10 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
+use std::time::Duration;
 
 use kontiki_health::{ClusterHealth, State};
 use kontiki_rpc_server::ConnectionCounters;
-use kontiki_rpc_server::metrics::Text;
+use kontiki_rpc_server::certificates::renewal_status;
+use kontiki_rpc_server::metrics::{Text, duties};
 use kontiki_shards::{
     ClusterStatus, Counters, DiskStatus, Keyspace, Level, Request, Response, Store, StoreState, StoreStatus, Warning,
     backup,
@@ -32,10 +34,11 @@ pub(super) async fn text(server: &Server) -> String {
     let help = "Number of reads at a past timestamp that this store served locally, without contacting another store.";
     single(&mut text, "kontiki_store_resolved_reads_total", help, server.store.resolved_reads());
     backups(&mut text, &server.store.backup_status());
+    background_duties(&mut text, server);
     waiting(&mut text, false);
     warnings(&mut text, &server.store);
     if let Ok(status) = responses::cluster(&server.store).await {
-        let health = Box::pin(Health::look(status, &server.client, &server.examiner)).await;
+        let health = Box::pin(Health::look(status, &server.client, server)).await;
         cluster(&mut text, &health.status, &server.store);
         verdict(&mut text, &health.verdict);
         survival(&mut text, &health);
@@ -194,6 +197,13 @@ fn backups(text: &mut Text, status: &backup::Status) {
          removing expired backups.",
         status.failures,
     );
+}
+
+fn background_duties(text: &mut Text, server: &Server) {
+    let now = Duration::from_millis(kontiki_world::time_of_day_ms());
+    let certificates = server.certificates();
+    let renewal = renewal_status(&certificates, now);
+    duties::write(text, &server.store.duties(renewal.as_ref()), &certificates, now);
 }
 
 fn waiting(text: &mut Text, waits: bool) {

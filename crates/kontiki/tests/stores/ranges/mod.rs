@@ -4,6 +4,7 @@ mod access;
 mod backups;
 mod commands;
 mod destinations;
+mod duties;
 mod feed;
 mod garbage;
 mod grpc;
