@@ -3,7 +3,9 @@ import { icon } from "./common/icons.js";
 import { notify } from "./common/notice.js";
 import { themeButton } from "./common/theme.js";
 import { count } from "./common/words.js";
+import { createBackups } from "./backups.js";
 import { createDemo, keyOfDemo } from "./demo.js";
+import { createDuties } from "./duties.js";
 import { clock } from "./format.js";
 import { createLocks } from "./locks.js";
 import { createMap } from "./map.js";
@@ -45,7 +47,7 @@ const balance = el("button", { type: "button", class: "button", hidden: true, on
 const verdict = createVerdict();
 const key = keyOfDemo();
 const demo = key ? createDemo(key) : null;
-const [stores, ...others] = [createStores(page, demo), createMap(page), createPlots(), createTable(page), createLocks()];
+const [stores, ...others] = [createStores(page, demo), createMap(page), createPlots(), createTable(page), createBackups(), createDuties(), createLocks()];
 const overview = el("div", { class: "overview", "data-empty": true },
   el("div", { class: "row" }, summary, balance), stores.element, findings, ...others.map((part) => part.element));
 

@@ -29,7 +29,23 @@
  * @property {string} state for people; empty if nothing is special
  * @property {boolean} has_majority
  *
+ * @typedef {object} Duty as reported by the store with the earliest deadline
+ * @property {string} duty
+ * @property {boolean} overdue
+ * @property {number[]} overdue_on
+ * @property {number | null} since_progress_ms
+ * @property {number | null} due_in_ms negative once the deadline has passed; null while the duty is idle
+ *
+ * @typedef {object} Inventory what the backup destination holds
+ * @property {string} destination
+ * @property {number} interval_ms
+ * @property {number} count
+ * @property {number | null} latest_ms
+ * @property {{ from_ms: number, to_ms: number }[]} restorable the most recent periods, the earliest first
+ *
  * @typedef {object} State
+ * @property {Duty[]} duties
+ * @property {{ scheduled: boolean, inventory: Inventory | null }} backups
  * @property {boolean} healthy
  * @property {{ state: string, consequence: string, action: string }} verdict
  * @property {number} answered_by

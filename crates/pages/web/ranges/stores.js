@@ -61,7 +61,7 @@ function createCard(page, demo, id) {
     const { zone, rack, host } = store.labels ?? {};
     say(address, [store.client_url.replace("http://", ""), zone && `zone ${zone}`, rack && `rack ${rack}`, host].filter(Boolean).join(", "));
     const ranges = whole(state.range_count);
-    meters[0].update(`${whole(store.leaders)} of ${ranges}`, store.leaders, state.range_count);
+    meters[0].update(isOld ? "–" : `${whole(store.leaders)} of ${ranges}`, isOld ? 0 : store.leaders, state.range_count);
     meters[1].update(`${whole(store.replicas)} of ${ranges}`, store.replicas, state.range_count);
     meters[2].update((!store.up || store.trouble) && !store.bytes ? "–" : `${size(store.bytes)}${store.quota ? ` of ${exactSize(store.quota)}` : ", no quota"}`, store.bytes, store.quota ?? 0);
     say(load, store.up ? whole(store.requests_per_second) : "–");
