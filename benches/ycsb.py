@@ -117,7 +117,8 @@ def sharded(name: str, options: argparse.Namespace) -> Iterator[Target]:
     with tempfile.TemporaryDirectory(prefix=f"ycsb-{name}-", dir=os.environ.get("BENCH_DIR")) as directory:
         log = Path(directory, "demo.log")
         with log.open("w") as output:
-            demo = subprocess.Popen([kontiki(), "demo", "--sharded", "--no-tty", *shlex.split(options.store_flags)],
+            flags = ["--sharded", "--plain", "--no-tty", *shlex.split(options.store_flags)]
+            demo = subprocess.Popen([kontiki(), "demo", *flags],
                                     stdin=subprocess.DEVNULL, stdout=output, stderr=output, env={**os.environ, "TMPDIR": directory})
         try:
             deadline = time.monotonic() + 60

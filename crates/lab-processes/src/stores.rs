@@ -20,6 +20,7 @@ const READY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Longest wait for the state of the cluster.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
+const ZONES: [&str; 3] = ["a", "b", "c"];
 
 /// All stores. They are counted from zero here, and their names from one.
 pub struct Stores {
@@ -31,6 +32,7 @@ pub struct Stores {
     paused: Vec<bool>,
     /// Set if the stores reach each other through this process, so that they can be cut off.
     links: Option<Links>,
+    has_zones: bool,
     remote: Arc<Remote>,
 }
 
@@ -46,6 +48,7 @@ impl Stores {
             running: plan.assignments.iter().map(|_| None).collect(),
             paused: vec![false; plan.assignments.len()],
             links: None,
+            has_zones: false,
             remote: Arc::new(remote),
         })
     }
@@ -58,6 +61,16 @@ impl Stores {
     /// Lets all traffic between the stores pass through this process, so that [`Stores::cut`] works.
     pub fn with_relays(self) -> Stores {
         Stores { links: Some(Links::new(self.assignments.len())), ..self }
+    }
+
+    /// Spreads the stores over three zones, if there are enough stores.
+    pub fn with_zones(self) -> Stores {
+        Stores { has_zones: self.count() >= ZONES.len(), ..self }
+    }
+
+    /// The zone of a store.
+    pub fn zone(&self, store: usize) -> Option<&'static str> {
+        self.has_zones.then_some(ZONES[store % ZONES.len()])
     }
 
     /// Starts all stores, and waits until every range has its replicas.
@@ -130,6 +143,7 @@ impl Stores {
         ];
         let others = (0..self.count()).filter(|other| *other != store && !self.is_new(*other));
         flags.extend(others.map(|other| format!("--join={}", self.address(other))));
+        flags.extend(self.zone(store).map(|zone| format!("--zone={zone}")));
         flags.extend(self.flags.iter().cloned());
         self.paused[store] = false;
         self.running[store] = Some((Process::start(&flags).map_err(failed)?, door));

@@ -78,6 +78,9 @@ pub struct DemoArgs {
     #[arg(long, requires = "sharded", conflicts_with = "members", help_heading = SHARDED)]
     #[arg(value_name = "N", value_parser = clap::value_parser!(u8).range(1..=9))]
     stores: Option<u8>,
+    /// Run the stores without zone labels and scheduled backups, for example for a benchmark
+    #[arg(long, requires = "sharded", help_heading = SHARDED)]
+    plain: bool,
     #[command(flatten, next_help_heading = SHARDED)]
     ranges: RangeArgs,
 }
@@ -145,6 +148,7 @@ fn start(args: &DemoArgs) -> Result<(), DemoError> {
             page_port: plan.page_port(args.port),
             plan,
             ranges: args.ranges,
+            is_plain: args.plain,
             opens,
         };
         runtime()?.block_on(demo.play(screen))

@@ -26,6 +26,8 @@ fn the_suggested_commands_work_and_nothing_is_left_behind() {
     let introduction = demo.read_until("Ctrl-C ends");
     assert_eq!(introduction.matches(" up ").count(), 3, "{introduction}");
     assert!(try_out(&introduction, " ranges ", place.path()).concat().contains("hello"));
+    assert!(try_out(&introduction, " zones", place.path()).concat().contains("survives the loss of any one zone"));
+    assert!(introduction.contains("Backups: "), "{introduction}");
     demo.tell("kill 2");
     demo.read_until("store2 was killed");
     assert!(try_out(&introduction, " get ", place.path()).concat().contains("hello"));

@@ -19,6 +19,8 @@ use kontiki_lab_processes::stores::Stores;
 
 /// The load of the demo replaces values all the time.
 const GC_KEEP: &str = "--gc-keep=10m";
+/// Frequent enough to watch, and kept only briefly.
+const BACKUP_SCHEDULE: [&str; 2] = ["--backup-interval=1m", "--backup-retention=10m"];
 
 const HELP: &str = "\
 kill N        kill store N
@@ -36,6 +38,8 @@ pub struct Sharded<'d> {
     pub plan: Plan,
     pub page_port: u16,
     pub ranges: RangeArgs,
+    /// True for stores without zones and backups.
+    pub is_plain: bool,
     /// True if the console may be opened in a browser.
     pub opens: bool,
 }
@@ -44,9 +48,7 @@ impl Sharded<'_> {
     /// Runs the demo until the user or a signal ends it.
     pub async fn play(&self, mut screen: Screen) -> Result<(), DemoError> {
         let mut endings = Endings::listen()?;
-        let mut stores =
-            Stores::new(self.directory, &self.plan, [self.ranges.words(), vec![GC_KEEP.to_owned()]].concat())?
-                .with_relays();
+        let mut stores = self.stores()?;
         let started = tokio::select! {
             started = stores.start_all() => Some(started),
             () = endings.next() => None,
@@ -73,6 +75,25 @@ impl Sharded<'_> {
         Ok(())
     }
 
+    fn backups(&self) -> PathBuf {
+        self.directory.join("backups")
+    }
+
+    fn stores(&self) -> Result<Stores, DemoError> {
+        let mut flags = self.ranges.words();
+        flags.push(GC_KEEP.to_owned());
+        if self.is_plain {
+            return Ok(Stores::new(self.directory, &self.plan, flags)?.with_relays());
+        }
+        let path = self.backups();
+        if let Err(source) = std::fs::create_dir_all(&path) {
+            return Err(DemoError::Directory { path, problem: "cannot create the backup directory", source });
+        }
+        flags.push(format!("--backup-to={}", path.display()));
+        flags.extend(BACKUP_SCHEDULE.map(str::to_owned));
+        Ok(Stores::new(self.directory, &self.plan, flags)?.with_relays().with_zones())
+    }
+
     /// The addresses, and what to try.
     fn introduction(&self, stores: &Stores, console: Option<&str>, reads_commands: bool) -> String {
         let (program, first) = (program::command(), stores.address(0));
@@ -88,6 +109,9 @@ impl Sharded<'_> {
         }
         let fate = if self.temporary { "temporary, deleted on exit" } else { "kept for the next demo" };
         let _ = writeln!(text, "Data:    {} ({fate})", self.directory.display());
+        if !self.is_plain {
+            let _ = writeln!(text, "Backups: {} (every minute, with a change log)", self.backups().display());
+        }
         let _ = writeln!(text, "Logs:    {}\n", self.directory.join("store*.log").display());
         let _ = writeln!(text, "TiKV clients can use the address of any store as their PD endpoint.\n");
         let _ = writeln!(text, "In another terminal, in this directory:");
@@ -105,7 +129,7 @@ impl Sharded<'_> {
 }
 
 /// The commands of `kontiki ranges` that the demo suggests.
-const COMMANDS: [&str; 4] = ["put greeting hello", "get greeting", "split m", "list"];
+const COMMANDS: [&str; 5] = ["put greeting hello", "get greeting", "split m", "list", "zones"];
 
 /// The stores for the buttons of the page.
 fn rows(stores: &Stores) -> Vec<Row> {
@@ -201,10 +225,10 @@ async fn act(stores: &mut Stores, action: Action, which: &str) -> String {
 
 /// Every store: its state, its address, and its share of the ranges.
 fn table(stores: &Stores, status: Option<&ClusterStatus>) -> String {
-    let row = |[name, state, address, replicas, leaders, process]: [&str; 6]| {
-        format!("{name:<8}{state:<10}{address:<17}{replicas:>8}{leaders:>9}{process:>9}\n")
+    let row = |[name, state, address, replicas, leaders, process, zone]: [&str; 7]| {
+        format!("{name:<8}{state:<10}{address:<17}{replicas:>8}{leaders:>9}{process:>9}{zone:>6}\n")
     };
-    let mut text = row(["STORE", "STATE", "ADDRESS", "REPLICAS", "LEADERS", "PROCESS"]);
+    let mut text = row(["STORE", "STATE", "ADDRESS", "REPLICAS", "LEADERS", "PROCESS", "ZONE"]);
     for store in 0..stores.count() {
         let (found, process) = (status.and_then(|status| stores.find(store, status)), stores.process(store));
         let state = match found.map(|found| (found.info.state, found.is_up)) {
@@ -216,9 +240,14 @@ fn table(stores: &Stores, status: Option<&ClusterStatus>) -> String {
             Some((StoreState::Serving, true)) => "up",
             Some((StoreState::Serving, false)) | None => "down",
         };
-        let numbers = [found.map(|found| found.replicas), found.map(|found| found.leaders), process.map(u64::from)];
+        // Placement remembers the last leader of a range until the range has a new one.
+        let can_lead = process.is_some() && !stores.is_paused(store) && !stores.is_cut(store);
+        let is_current = can_lead && status.is_some_and(|status| status.placement.leader.is_some());
+        let leaders = found.filter(|found| found.is_up && is_current).map(|found| found.leaders);
+        let zone = stores.zone(store).unwrap_or("-");
+        let numbers = [found.map(|found| found.replicas), leaders, process.map(u64::from)];
         let [replicas, leaders, process] = numbers.map(|number| number.map_or("-".to_owned(), |n| n.to_string()));
-        text.push_str(&row([stores.name(store), state, &stores.address(store), &replicas, &leaders, &process]));
+        text.push_str(&row([stores.name(store), state, &stores.address(store), &replicas, &leaders, &process, zone]));
     }
     text
 }
