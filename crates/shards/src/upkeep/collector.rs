@@ -6,7 +6,7 @@ use std::time::Duration;
 use kontiki_health::span;
 use kontiki_txn::{KeyError, Timestamp};
 
-use crate::api::{Hold, Scope, Span};
+use crate::api::{Hold, Policy, Scope, Span};
 use crate::backup::HOLD_SERVICE;
 use crate::client::{Client, TxnError};
 use crate::jobs::{Job, Obstacle};
@@ -33,14 +33,19 @@ pub async fn run(core: &Core, client: &Client) {
         core.jobs.round(Job::Collector);
         core.pause(core.settings.report_interval * if has_failed { REPORTS_AFTER_FAILURE } else { 1 }).await;
         let removal = deleted_keyspaces::advance(core, client).await;
-        let result = step(core, client).await.and(removal);
-        if let Some(error) = result.as_ref().err().filter(|_| !has_failed) {
+        let failure = match (step(core, client).await, removal) {
+            (Err(error), _) => Some(explain(&error)),
+            (Ok(()), Err(error)) => Some(format!("cannot remove the data of a deleted keyspace: {error}")),
+            (Ok(()), Ok(())) => None,
+        };
+        if let Some(error) = failure.as_ref().filter(|_| !has_failed) {
             tracing::warn!(%error, "garbage collection of old versions failed; retrying");
         }
-        has_failed = result.is_err();
-        match result {
-            Ok(()) => core.jobs.set_obstacle(Job::Collector, oldest_hold(core)),
-            Err(error) => core.jobs.set_failure(Job::Collector, Some(explain(&error))),
+        has_failed = failure.is_some();
+        if has_failed {
+            core.jobs.set_failure(Job::Collector, failure);
+        } else {
+            core.jobs.set_obstacle(Job::Collector, oldest_hold(core));
         }
     }
 }
@@ -66,7 +71,7 @@ fn oldest_hold(core: &Core) -> Option<Obstacle> {
     let usual = policy.keep(table.stores.values());
     let obstacle = |(held, hold): (Scope, Hold)| {
         let scopes = table.scopes_in(&Span::default()).into_iter().filter(|scope| table.overlap(*scope, held));
-        let keep = scopes.filter_map(|scope| policy.promised(scope).or(usual)).min()?;
+        let keep = scopes.filter_map(|scope| retention(&policy, usual, scope)).min()?;
         let wanted = before(millis, if hold.service == HOLD_SERVICE { keep.max(change_log_lag) } else { keep });
         hold.blocks(wanted, now).then(|| Obstacle {
             cause: format!(
@@ -102,6 +107,11 @@ async fn step(core: &Core, client: &Client) -> Result<(), TxnError> {
     core.collect_garbage(client, &due(core, millis)).await
 }
 
+/// How long a scope keeps old versions. `None` if the stores do not collect them automatically.
+fn retention(policy: &Policy, usual: Option<Duration>, scope: Scope) -> Option<Duration> {
+    policy.promised(scope).or(usual.filter(|_| !policy.has_keyspace_level_gc(scope)))
+}
+
 /// The safe points that should be raised now.
 fn due(core: &Core, millis: u64) -> BTreeMap<Scope, Timestamp> {
     let (policy, table) = (core.policy(), core.table());
@@ -112,7 +122,7 @@ fn due(core: &Core, millis: u64) -> BTreeMap<Scope, Timestamp> {
     let holds: Vec<(Scope, Hold)> = table.settings.values().filter_map(Hold::read_scoped).collect();
     // How far a scope may go, and whether that is worth a step.
     let judge = |scope: Scope| {
-        let keep = policy.promised(scope).or(usual.filter(|_| !policy.has_keyspace_level_gc(scope)))?;
+        let keep = retention(&policy, usual, scope)?;
         let wanted = before(millis, keep);
         let blocks = |(other, hold): &&(Scope, Hold)| {
             table.overlap(scope, *other) && hold.blocks(wanted, Timestamp::of_millis(millis))

@@ -15,11 +15,16 @@ use crate::serve::core::Core;
 
 /// A range lags when it has stood still for this part of the grace period. It counts as followed for equally long.
 const GRACE_DIVISOR: u32 = 4;
+/// After so many grace periods, a lock is resolved even if no feed waits. It also holds back reads from local replicas.
+const UNFOLLOWED_PERIODS: u32 = 5;
 /// The search for the lock that holds a range back reads at most this many.
 const LOCKS_MAX: u32 = 4_096;
 
 struct Lag {
     resolved: Timestamp,
+    /// When `resolved` last rose.
+    risen: Duration,
+    /// When it last rose, or did not have to.
     advanced: Duration,
     followed_until: Duration,
     /// True if a quorum has confirmed the leader in the last round.
@@ -47,7 +52,8 @@ impl Lags {
     pub fn begin_round(&mut self, core: &Core, replicas: &[Arc<Replica>], followed: &BTreeSet<RangeId>) {
         let now = core.now();
         for replica in replicas {
-            let new = Lag { resolved: Timestamp::ZERO, advanced: now, followed_until: now, is_confirmed: false };
+            let new =
+                Lag { resolved: Timestamp::ZERO, risen: now, advanced: now, followed_until: now, is_confirmed: false };
             let lag = self.ranges.entry(replica.id).or_insert(new);
             lag.is_confirmed = false;
             if followed.contains(&replica.id) {
@@ -57,11 +63,16 @@ impl Lags {
     }
 
     /// Records what a round has resolved for a range.
-    pub fn confirmed(&mut self, range: RangeId, resolved: Timestamp, now: Duration) {
+    pub fn confirmed(&mut self, core: &Core, range: RangeId, resolved: Timestamp, now: Duration) {
         let Some(lag) = self.ranges.get_mut(&range) else { return };
         // An old lock is normal until somebody needs to get past it. Only then do the stores try to resolve it.
         if resolved > lag.resolved || now >= lag.followed_until {
             lag.advanced = now;
+        }
+        if resolved > lag.resolved {
+            lag.risen = now;
+        } else if now >= lag.risen + core.settings.duty_grace() * UNFOLLOWED_PERIODS {
+            core.followed.add([range]);
         }
         lag.resolved = resolved;
         lag.is_confirmed = true;

@@ -90,7 +90,7 @@ pub async fn run(core: &Core, client: &Client, stuck: &PendingRanges) {
             let outcomes: Vec<_> = stream::iter(steps).buffer_unordered(BARRIERS_MAX).collect().await;
             let ended = core.now();
             for (range, resolved) in outcomes.into_iter().flatten() {
-                lags.confirmed(range, resolved, ended);
+                lags.confirmed(core, range, resolved, ended);
             }
             core.resolved.notify_waiters();
         }

@@ -47,4 +47,8 @@ impl Examiner for Server {
         }
         self.examiner.examine(cluster, store)
     }
+
+    fn is_listening<'a>(&'a self, store: &'a StoreInfo) -> BoxFuture<'a, bool> {
+        self.examiner.is_listening(store)
+    }
 }

@@ -160,6 +160,18 @@ async fn a_lock_stalls_the_resolved_timestamp_once_a_feed_waits_for_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_abandoned_lock_is_resolved_although_nobody_reads_it() {
+    let Embedded { client, terminal, .. } = &Embedded::start().await;
+    let start = client.timestamp().await.unwrap();
+    let mutations = vec![Mutation { key: "left".into(), value: "v".into(), ..Mutation::default() }];
+    let write = Write::Prewrite(Prewrite { mutations, primary: "left".into(), start, ttl: 1, ..Prewrite::default() });
+    client.at_key(&kontiki_txn::key::encode(b"left"), |_| Operation::Write(write.clone())).await.unwrap();
+    for locks in [1, 0] {
+        terminal.until("locks", |found| found["locks"].as_array().unwrap().len() == locks).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn tables_that_cannot_be_written_stall_compaction() {
     let embedded = Embedded::start().await;
     let fault = embedded.break_tables(kontiki_world::Operation::Write, Damage::Full, u64::MAX).await;
