@@ -233,12 +233,15 @@ groups:
           summary: "At the growth rate of the last four hours, the database will reach its quota within four hours."
           description: "Job {{ $labels.job }}, member {{ $labels.instance }}: the projected size in four hours is {{ $value | humanize1024 }}B."
           runbook: "docs/etcd/runbooks/hot-key.md"
+      # The first condition is for members that run etcd: the size that Kontiki reports leaves out most free space. Its file
+      # grows by doubling and keeps a second copy of recent changes, so up to four times that size is normal.
       - alert: etcdDatabaseHighFragmentationRatio
         expr: |
           last_over_time(etcd_mvcc_db_total_size_in_use_in_bytes{job!=""}[5m])
             / last_over_time(etcd_mvcc_db_total_size_in_bytes{job!=""}[5m])
             < 0.5
           and etcd_mvcc_db_total_size_in_use_in_bytes{job!=""} > 104857600
+          or etcd_mvcc_db_total_size_in_bytes{job!=""} / (kontiki_database_file_bytes{job!=""} > 1073741824) < 0.25
         for: 10m
         labels:
           severity: warning

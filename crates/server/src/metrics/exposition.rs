@@ -179,6 +179,7 @@ fn mvcc(text: &mut Text, metrics: &Metrics, store: &Store, statistics: &Statisti
     let (allocated, in_use) = reader.size();
     text.value("etcd_mvcc_db_total_size_in_bytes", allocated);
     text.value("etcd_mvcc_db_total_size_in_use_in_bytes", in_use);
+    text.value("kontiki_database_file_bytes", reader.file_bytes());
     text.value("etcd_mvcc_put_total", statistics.put_total);
     text.value("etcd_mvcc_delete_total", statistics.delete_total);
     text.value("etcd_mvcc_txn_total", statistics.txn_total);

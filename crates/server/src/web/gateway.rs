@@ -84,6 +84,7 @@ fn plain_names(headers: &HeaderMap) -> HeaderMap {
 
 async fn unary(server: &Arc<Server>, info: &MethodInfo, terms: Terms, body: Body) -> Response<Body> {
     let counters = server.metrics.call(info.method);
+    let began = server.metrics.extensive().then(std::time::Instant::now);
     let begun = counters.begin();
     let work = async {
         let mut held = server.request_memory();
@@ -92,7 +93,7 @@ async fn unary(server: &Arc<Server>, info: &MethodInfo, terms: Terms, body: Body
         dispatch::unary::<Json>(server, info.method, body).await
     };
     let result = within(terms.timeout, work).await;
-    begun.finish(result.as_ref().map_or_else(Status::code, |_| tonic::Code::Ok), None);
+    begun.finish(result.as_ref().map_or_else(Status::code, |_| tonic::Code::Ok), began);
     match result {
         Ok(UnaryResponse::Long(answer)) => {
             let (sender, pieces) = mpsc::channel(1);

@@ -10,6 +10,8 @@ use super::case::Case;
 const LARGE: usize = 500_000;
 /// Unused bytes in a file from which on defragmentation is worth it, if they are also half of it.
 const UNUSED: i64 = 100_000_000;
+/// The length from which a Kontiki member's database files can count as fragmented.
+const LARGE_FILES: i64 = 1 << 30;
 const DAY: f64 = 86_400.0;
 
 /// Checks the use of space. The quota is checked by `ctl status`.
@@ -21,9 +23,13 @@ pub fn check(case: &Case<'_>, found: &mut Found) {
     }
     for visit in &case.cluster.visits {
         let Some(status) = case.status(visit).filter(|status| status.db_size_in_use > 0) else { continue };
-        let unused = status.db_size.saturating_sub(status.db_size_in_use);
-        if unused >= UNUSED.max(status.db_size / 2) {
-            let (unused, all) = (size(unused.unsigned_abs()), size(status.db_size.unsigned_abs()));
+        // The size that Kontiki reports leaves out most free space. Its file grows by doubling and keeps a second copy of
+        // recent changes, so up to four times that size is normal.
+        let files = visit.value("kontiki_database_file_bytes").unwrap_or(0.0) as i64;
+        let allocated = if files > LARGE_FILES && files / 4 > status.db_size { files } else { status.db_size };
+        let unused = allocated.saturating_sub(status.db_size_in_use);
+        if unused >= UNUSED.max(allocated / 2) {
+            let (unused, all) = (size(unused.unsigned_abs()), size(allocated.unsigned_abs()));
             let what = format!("the database of {} has {unused} of unused space out of {all}", case.name(visit));
             let advice =
                 "defragment if you need the space. Members that run etcd do not serve requests during defragmentation";

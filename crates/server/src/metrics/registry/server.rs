@@ -399,6 +399,13 @@ pub(super) static OURS: &[MetricFamily] = &[
         &[],
         "Time to write and fsync the write-ahead log shared by the tenants.",
     ),
+    same(
+        "kontiki_database_file_bytes",
+        Gauge,
+        &[],
+        "Length of the default tenant's database file and of the log segments that hold its large values, in bytes. \
+         Unlike the database size that counts against the quota, this includes all free space.",
+    ),
     same("kontiki_log_bytes", Gauge, &[], "Size of the write-ahead log on disk, in bytes."),
     same(
         "kontiki_door_connections_total",
