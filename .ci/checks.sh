@@ -62,6 +62,40 @@ check_documentation() { RUSTDOCFLAGS='-D warnings' cargo doc --locked --workspac
 
 check_generated_code() { cargo run --locked --quiet --package xtask --no-default-features --features codegen -- codegen --check; }
 
+# --- Alert rules ---
+
+# Prometheus comes from Debian, because conda-forge's package lacks promtool. It is only unpacked: installing it starts a service.
+alert_tools() {
+    local tools=$target/alert-tools package
+    if [ ! -x "$tools/bin/mypy" ]; then
+        python3 -m venv "$tools"
+        "$tools/bin/pip" install --quiet --disable-pip-version-check --requirement clients/alerts/requirements.txt
+    fi
+    PATH=$tools/bin:$tools/usr/bin:$PATH
+    for package in prometheus promtool; do # up to Debian 12, the first package contains both
+        ! command -v "$package" >/dev/null || continue
+        (cd "$logs" && { apt-get download -qq "$package" || { debian_packages && apt-get download -qq "$package"; }; })
+        dpkg --extract "$logs/$package"_*.deb "$tools"
+    done
+}
+
+# The rule files are valid, and every rule has a scenario in clients/alerts. Starts no cluster.
+check_alert_rules() {
+    alert_tools
+    promtool check rules dashboards/*.yaml
+    (cd clients/alerts && ruff check --no-cache . && mypy --strict --cache-dir "$target/alert-tools/cache" .)
+    python3 clients/alerts/main.py check
+}
+
+# Every rule is silent, fires and resolves in a real Prometheus that scrapes real processes.
+check_alerts() {
+    alert_tools
+    need curl curl
+    need openssl openssl
+    check_build
+    KONTIKI_TESTS=thorough python3 clients/alerts/main.py run "$program"
+}
+
 # --- The manual ---
 
 # The versions are pinned, because a new release can add words to the dictionary or change the ranking of search results.

@@ -1,0 +1,1 @@
+"""The scenarios. main.py loads every module in this directory."""
