@@ -6,10 +6,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::{Stream, TryStreamExt as _};
 use kontiki_backups::Host;
-use kontiki_shards::backup::{Captured, Contents, Head};
+use kontiki_shards::backup::{Captured, Contents, HOLD_SERVICE, Head};
 use kontiki_shards::{
-    Client, ClusterStatus, Decision, Descriptor, Error, Operation, Placement, Policy, RESTORE_MARK, Request, Response,
-    Right, Row, Setting, Span, Steer,
+    Client, ClusterStatus, Decision, Descriptor, Error, Hold, Operation, Placement, Policy, RESTORE_MARK, Request,
+    Response, Right, Row, Setting, Span, Steer,
 };
 use kontiki_txn::{KeyChange, Timestamp};
 
@@ -242,7 +242,10 @@ impl<'a> Restore<'a> {
         let Head { timestamp, safe_point, settings, bounds, .. } = self.head.clone();
         let keyspaces = self.head.keyspaces_with_tombstones();
         client.call(Request::Steer(Steer::Restore { timestamp, safe_point, keyspaces })).await?;
-        for (key, value) in settings.into_iter().filter(|(key, _)| !Policy::span_of_rights().contains(key)) {
+        // The change log of the original cluster needs nothing from this one, and would hold back garbage collection.
+        let change_log_hold = [&Hold::span().start[..], HOLD_SERVICE.as_bytes()].concat();
+        let is_copied = |key: &Bytes| !Policy::span_of_rights().contains(key) && *key != change_log_hold;
+        for (key, value) in settings.into_iter().filter(|(key, _)| is_copied(key)) {
             self.target.ask(Placement::PutSetting(key, value)).await?;
         }
         observer.begin(Stage::Splitting);

@@ -21,6 +21,8 @@ use crate::serve::routing::RequestContext;
 
 /// Reports between the first two steps. Feeds of the whole cluster that keep up are past the expiry by then.
 const REPORTS_FOR_FEEDS: u32 = 10;
+/// A service that delays a removal for longer is reported.
+const HELD_MS_MAX: u64 = 3_600_000;
 
 /// Takes the first two steps if this store leads placement.
 pub async fn advance(core: &Core, client: &Client) -> Result<(), TxnError> {
@@ -67,7 +69,14 @@ async fn collect(core: &Core, client: &Client, id: u32, expired: Timestamp) -> R
     let scope = Scope::Keyspace(id);
     let state = core.safe_points(scope, core.deadline()).await?;
     let delay_ms = (core.settings.report_interval * REPORTS_FOR_FEEDS).as_millis() as u64;
-    if state.now.physical() < expired.physical() + delay_ms || state.blocker(expired).is_some() {
+    let waited_ms = state.now.physical().saturating_sub(expired.physical());
+    if let Some(hold) = state.blocker(expired).filter(|_| waited_ms > HELD_MS_MAX) {
+        let service = hold.service.escape_ascii();
+        return Err(
+            Error::Unavailable(format!("the service safe point of \"{service}\" still holds keyspace {id}")).into()
+        );
+    }
+    if waited_ms < delay_ms || state.blocker(expired).is_some() {
         return Ok(());
     }
     core.collect_garbage(client, &BTreeMap::from([(scope, expired)])).await

@@ -1,6 +1,6 @@
 //! The deletion of keyspaces, and deletions in keyspaces and stores that are full.
 
-use kontiki_shards::{Client, Scope, Space, Span, TxnError, TxnOptions};
+use kontiki_shards::{Client, Placement, Policy, Request, Scope, Space, Span, StoreId, TxnError, TxnOptions};
 use kontiki_txn::Timestamp;
 
 use super::destinations::until_saved;
@@ -44,6 +44,12 @@ async fn a_deleted_keyspace_can_be_recovered_until_its_data_is_removed() {
 
     cluster.terminal.text("keyspace delete shop").await;
     assert_eq!(cluster.terminal.json("keyspace list").await["deleted"][0]["state"], "deleted");
+    for store in 1..=3 {
+        // This read waits until the store has heard of the deletion.
+        let read = Request::Placement(Placement::Settings(Policy::span()));
+        let ask = async || cluster.client.call_store(StoreId(store), read.clone()).await;
+        wait_for(async || ask().await.map_err(|error| error.to_string())).await;
+    }
     for line in ["get k", "put k w", "scan", "get a --txn", "put a 3 --txn", "scan --txn"] {
         cluster.terminal.refuses(&format!("{line} --keyspace shop"), "has been deleted").await;
     }
@@ -102,18 +108,22 @@ async fn remove_files_while_full(cluster: &Operated, files: &Client) {
     commit(files, &names.iter().map(|name| (&name[..], "1")).collect::<Vec<_>>()).await;
     commit(files, &[("inode", &attributes), ("large", &"v".repeat(3 << 20))]).await;
     let value = "v".repeat(10_000);
-    wait_for(async || try_commit(files, &[("more", &value)]).await.err().ok_or("it takes data".to_owned())).await;
+    let is_full = |error: &TxnError| error.to_string().contains("is full");
+    wait_for(async || {
+        try_commit(files, &[("more", &value)]).await.err().filter(is_full).ok_or("it takes data".to_owned())
+    })
+    .await;
 
     commit(files, &[("session", "new")]).await;
     let smuggled = try_commit(files, &[(&names[0], ""), ("extra", &value)]).await;
-    assert!(smuggled.unwrap_err().to_string().contains("is full"));
+    assert!(smuggled.as_ref().is_err_and(is_full), "{smuggled:?}");
     for name in &names {
         // The last key is in another range, which sees no deletion.
         commit(files, &[(name, ""), ("inode", &attributes), (&format!("trash/{name}"), &attributes)]).await;
     }
     // Renaming frees nothing, and leaves old versions.
     let renamed = try_commit(files, &[("large", ""), ("larger", &"v".repeat(3 << 20))]).await;
-    assert!(renamed.unwrap_err().to_string().contains("is full"));
+    assert!(renamed.as_ref().is_err_and(is_full), "{renamed:?}");
 
     commit(files, &[("large", ""), ("inode", &attributes)]).await;
     cluster.terminal.text("keyspace set files --keep 2s").await;
