@@ -39,7 +39,7 @@ async fn behind_a_tunnel_only_a_stopped_member_is_replaced() {
         assert!(refusal.contains(&format!("cannot replace member {name}")), "{refusal}");
     }
     cluster.pause(1);
-    until_status(&cluster, "unavailable. Resume or restart m1");
+    until_status(&cluster, "Writes work. Resume or restart m1");
     let refusal = ctl(&cluster, "member replace m1").unwrap_err();
     assert!(refusal.contains("cannot replace member m1"), "{refusal}");
     cluster.kill(1);

@@ -106,7 +106,8 @@ pub fn merge(facts: &mut Facts, view: &PeerView) {
                 Trouble { text, cause: Cause::Hidden }
             }
             Some(Peer::Hung) => Trouble::hung(),
-            Some(Peer::Unreachable(reason)) if is_shared => {
+            // In these cases, the client URL says nothing about this member.
+            Some(Peer::Unreachable(reason)) if is_shared || matches!(cause, Some(Cause::Hidden | Cause::Name)) => {
                 Trouble::away(format!("it does not respond at its peer URLs ({reason})"))
             }
             None if is_shared || do_some_run && cause == Some(Cause::Away) => Trouble { text, cause: Cause::Unseen },

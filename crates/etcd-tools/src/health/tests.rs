@@ -213,6 +213,15 @@ fn the_problems_of_a_member_that_only_its_peers_reach_are_reported() {
 }
 
 #[test]
+fn the_peers_tell_that_a_member_with_an_unresolvable_name_is_down() {
+    let unresolved = Answer { status: Err(Trouble::name("no such host")), ..gone(3) };
+    let mut facts = facts(vec![answer(1, |_| ()), answer(2, |_| ()), unresolved]);
+    let members = [(3, Peer::Unreachable("connection refused".into()))].into();
+    peers::merge(&mut facts, &PeerView { members, ..PeerView::default() });
+    assert_eq!(judge(&facts).verdict.action, "Start m3.");
+}
+
+#[test]
 fn a_proxy_lists_itself() {
     let mut facts = facts(vec![answer(1, |_| ())]);
     facts.members = Ok(vec![Member { name: "proxy".into(), client_urls: vec!["p:1".into()], ..Default::default() }]);
