@@ -44,6 +44,10 @@ fn describe(case: &Case<'_>, found: &mut Found) {
         report.cluster_id,
         counted(report.rows.len(), "member")
     ));
+    for answer in case.cluster.facts.answers.iter().filter(|it| it.relayed_for.is_some() && it.status.is_ok()) {
+        let name = &answer.endpoint;
+        found.gap("a member's metrics", format!("{name} was reached only through its peers: add it to --endpoints"));
+    }
     found.members.extend(report.rows.iter().map(|row| MemberLine {
         name: row.name.clone(),
         id: format!("{:x}", row.id),
