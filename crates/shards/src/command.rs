@@ -87,12 +87,18 @@ pub enum Update {
     },
     PutSetting(Bytes, Bytes),
     DeleteSettings(Span),
-    /// Sets or removes the deletion record of a keyspace, if the settings still have this revision. The response is `Done`, or
-    /// else the present revision. Earlier releases cannot decode this update.
+    /// Sets or removes the deletion record of a keyspace, unless a request that was issued later has already been applied.
+    /// Earlier releases cannot decode this update or the next one.
     KeyspaceDeletion {
-        revision: u64,
         id: u32,
+        issued: Timestamp,
         record: Option<KeyspaceDeletion>,
+    },
+    /// Makes the deletion with the timestamp `deleted` permanent, if it is still in its grace period.
+    ExpireKeyspace {
+        id: u32,
+        deleted: Timestamp,
+        at: Timestamp,
     },
 }
 

@@ -20,8 +20,9 @@ pub enum ExtendedRequest {
     Confirm(Vec<Claim>),
     /// `Bytes`: for the [handler](crate::Store::handle_backups_with) of backups.
     Backup(Bytes),
-    /// `Done`: changes the keyspace with this ID.
-    ChangeKeyspace(u32, KeyspaceChange),
+    /// `Done`: changes the keyspace with this ID. The timestamp orders its deletions and undeletes, so that a request that
+    /// arrives late or twice cannot revert a later one.
+    ChangeKeyspace(u32, KeyspaceChange, Timestamp),
     /// `Done`. A store of an earlier release cannot decode this request, and rejects it.
     SupportsKeyspaceChanges,
 }

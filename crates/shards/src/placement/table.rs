@@ -25,6 +25,8 @@ const SETTING: u8 = b'v';
 const KEYSPACE_MAX: u32 = (1 << 24) - 2;
 /// The key of a setting with the lowest number for new keyspaces, in decimal digits. A forced recovery raises it.
 pub const KEYSPACE_FLOOR: &[u8] = b"/kontiki/keyspace-floor";
+/// The prefix of the settings with the timestamp of the latest deletion or undelete of each keyspace.
+const KEYSPACE_FENCES: &str = "/kontiki/keyspace-fences/";
 /// Limit for the keys and values of all settings, which every store has in memory.
 const SETTINGS_BYTES_MAX: usize = 8 << 20;
 
@@ -228,10 +230,8 @@ impl Table {
             Update::Restore { timestamp, safe_point, keyspaces } => {
                 self.restore(timestamp, safe_point, keyspaces, rows)?
             }
-            Update::KeyspaceDeletion { revision, .. } if revision != globals.revision => {
-                return Ok(Response::Number(globals.revision));
-            }
-            Update::KeyspaceDeletion { id, record, .. } => self.set_deletion(id, record, rows)?,
+            Update::KeyspaceDeletion { id, issued, record } => self.set_deletion(id, issued, record, rows)?,
+            Update::ExpireKeyspace { id, deleted, at } => self.expire_keyspace(id, deleted, at, rows)?,
             Update::PutSetting(key, value) => return self.put_setting(key, value, rows).map(Response::Number),
             Update::DeleteSettings(span) => {
                 let (gone, kept) =
@@ -332,21 +332,41 @@ impl Table {
         Ok(id.into())
     }
 
-    fn set_deletion(&mut self, id: u32, record: Option<KeyspaceDeletion>, rows: &mut Changes) -> Result<(), Error> {
+    fn set_deletion(
+        &mut self,
+        id: u32,
+        issued: Timestamp,
+        record: Option<KeyspaceDeletion>,
+        rows: &mut Changes,
+    ) -> Result<(), Error> {
         if let Some(permanent) = self.deletion(id).filter(|deletion| deletion.expired.is_some()) {
             return invalid(permanent.explain(id));
         }
+        let fence = Bytes::from(format!("{KEYSPACE_FENCES}{id}"));
+        // With a fixed width, the texts have the order of the timestamps.
+        let issued = Bytes::from(format!("{:020}", issued.0));
+        if self.settings.get(&fence).is_some_and(|latest| latest.value > issued) {
+            return Ok(());
+        }
+        self.put_setting(fence, issued, rows)?;
         let key = KeyspaceDeletion::key(id);
-        let Some(record) = record else {
-            return self.change(Update::DeleteSettings(Span::only(&key)), rows).map(drop);
+        match record {
+            Some(record) => self.put_setting(key, record.value(), rows).map(drop),
+            None => self.change(Update::DeleteSettings(Span::only(&key)), rows).map(drop),
+        }
+    }
+
+    fn expire_keyspace(&mut self, id: u32, deleted: Timestamp, at: Timestamp, rows: &mut Changes) -> Result<(), Error> {
+        let Some(mut record) = self.deletion(id).filter(|record| record.deleted == deleted && record.expired.is_none())
+        else {
+            return Ok(());
         };
-        self.put_setting(key, record.value(), rows)?;
-        if record.expired.is_some() {
-            self.add_keyspace(id, Keyspace::tombstone(id).name, rows);
-            // Its clients are gone, and would never remove their GC barriers and their own settings.
-            for prefix in [Hold::key(Scope::Keyspace(id), b""), format!("/keyspaces/tidb/{id}/").into()] {
-                self.change(Update::DeleteSettings(Span::with_prefix(&prefix)), rows)?;
-            }
+        record.expired = Some(at);
+        self.put_setting(KeyspaceDeletion::key(id), record.value(), rows)?;
+        self.add_keyspace(id, Keyspace::tombstone(id).name, rows);
+        // Its clients are gone, and would never remove their GC barriers and their own settings.
+        for prefix in [Hold::key(Scope::Keyspace(id), b""), format!("/keyspaces/tidb/{id}/").into()] {
+            self.change(Update::DeleteSettings(Span::with_prefix(&prefix)), rows)?;
         }
         Ok(())
     }

@@ -2,30 +2,30 @@
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
-use kontiki_txn::{Read, Write};
+use kontiki_txn::{Read, Timestamp, Write};
 
 use crate::api::{
-    Error, ExtendedRequest, KeyspaceChange, KeyspaceDeletion, Operation, Policy, Raw, Response, Scope, Space, Span,
-    StoreId, StoreState,
+    Error, ExtendedRequest, KeyspaceChange, KeyspaceDeletion, Operation, Policy, Raw, Scope, Space, Span, StoreId,
+    StoreState,
 };
 use crate::command::Update;
 use crate::lock::lock;
 use crate::serve::core::Core;
 
-pub(super) async fn change(core: &Core, id: u32, change: KeyspaceChange) -> Result<(), Error> {
+pub(super) async fn change(core: &Core, id: u32, change: KeyspaceChange, issued: Timestamp) -> Result<(), Error> {
     core.refresh_table_after_takeover(core.deadline()).await?;
     let known = core.table().keyspaces().into_iter().find(|keyspace| keyspace.id == id);
     let Some(keyspace) = known else {
         let deleted = core.policy().deletions.get(&id).map(|deletion| deletion.explain(id));
         return Err(Error::Invalid(deleted.unwrap_or_else(|| format!("there is no keyspace with ID {id}"))));
     };
-    let wanted = match change {
+    let record = match change {
         KeyspaceChange::Delete(_) if id == 0 => {
             return Err(Error::Invalid("the keyspace DEFAULT cannot be deleted: delete its keys instead".to_owned()));
         }
         KeyspaceChange::Delete(grace) => Some(KeyspaceDeletion {
             name: keyspace.name,
-            deleted: core.timestamps(1, core.deadline()).await?,
+            deleted: issued,
             grace_ms: u64::try_from(grace.as_millis()).unwrap_or(u64::MAX),
             expired: None,
         }),
@@ -41,18 +41,7 @@ pub(super) async fn change(core: &Core, id: u32, change: KeyspaceChange) -> Resu
         }
     };
     check_releases(core).await?;
-    let deadline = core.deadline();
-    let mut is_in_doubt = false;
-    loop {
-        let revision = core.table().globals.revision;
-        match core.update(Update::KeyspaceDeletion { revision, id, record: wanted.clone() }, deadline).await {
-            Ok(Response::Done) => return Ok(()),
-            // The update may have been repeated, and then it was its own first attempt that changed the revision.
-            Ok(_) => is_in_doubt = true,
-            Err(Error::Unavailable(reason)) if is_in_doubt => return Err(Error::Unknown(reason)),
-            Err(error) => return Err(error),
-        }
-    }
+    core.update(Update::KeyspaceDeletion { id, issued, record }, core.deadline()).await.map(drop)
 }
 
 /// Fails unless every store understands changes of keyspaces. A store of an earlier release would stop at the log entry of a

@@ -81,8 +81,8 @@ impl Core {
             ExtendedRequest::Confirm(claims) => {
                 Ok(ExtendedResponse::Confirmed(claims.iter().map(|it| self.confirm_claim(it)).collect()))
             }
-            ExtendedRequest::ChangeKeyspace(id, change) => {
-                Box::pin(keyspaces::change(self, id, change)).await.map(|()| ExtendedResponse::Done)
+            ExtendedRequest::ChangeKeyspace(id, change, issued) => {
+                Box::pin(keyspaces::change(self, id, change, issued)).await.map(|()| ExtendedResponse::Done)
             }
             ExtendedRequest::SupportsKeyspaceChanges => Ok(ExtendedResponse::Done),
             ExtendedRequest::Backup(bytes) => match self.backup_handler.get() {

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 use kontiki_txn::Timestamp;
 
-use crate::api::{Column, Error, KeyspaceDeletion, Response, Scope};
+use crate::api::{Column, Error, KeyspaceDeletion, Scope};
 use crate::client::{Client, TxnError};
 use crate::command::{Command, Update};
 use crate::serve::core::Core;
@@ -52,14 +52,12 @@ async fn expire(core: &Core, id: u32) -> Result<(), Error> {
     check_releases(core).await?;
     let now = core.timestamps(1, core.deadline()).await?;
     core.refresh_table_after_takeover(core.deadline()).await?;
-    // The revision is read before the record, so the update has no effect if the record has changed since.
-    let revision = core.table().globals.revision;
     let present = core.table().deletion(id);
     let Some(due) = present.filter(|deletion| deletion.expired.is_none() && is_due(core, deletion)) else {
         return Ok(());
     };
-    let record = Some(KeyspaceDeletion { expired: Some(now.max(due.deleted)), ..due });
-    if core.update(Update::KeyspaceDeletion { revision, id, record }, core.deadline()).await? == Response::Done {
+    core.update(Update::ExpireKeyspace { id, deleted: due.deleted, at: now.max(due.deleted) }, core.deadline()).await?;
+    if core.table().deletion(id).is_some_and(|deletion| deletion.expired.is_some()) {
         tracing::info!(keyspace = id, "the grace period of a deleted keyspace has expired; its data will be removed");
     }
     Ok(())

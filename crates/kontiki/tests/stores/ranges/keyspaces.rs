@@ -1,6 +1,11 @@
 //! The deletion of keyspaces, and deletions in keyspaces and stores that are full.
 
-use kontiki_shards::{Client, Placement, Policy, Request, Scope, Space, Span, StoreId, TxnError, TxnOptions};
+use std::time::Duration;
+
+use kontiki_shards::{
+    Client, ExtendedRequest, KeyspaceChange, Placement, Policy, Request, Scope, Space, Span, StoreId, TxnError,
+    TxnOptions,
+};
 use kontiki_txn::Timestamp;
 
 use super::destinations::until_saved;
@@ -98,6 +103,19 @@ async fn a_restore_has_the_keyspaces_and_deletions_of_its_moment() {
     target.terminal.text(&format!("backups restore {from} --time {expired}")).await;
     assert_eq!(target.terminal.json("keyspace create shop").await["id"], 2);
     until_removed(&target).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deletion_that_arrives_again_does_not_revert_an_undelete() {
+    let cluster = Operated::start(1, &[]).await;
+    let shop = keyspace(&cluster, "shop").await;
+    let issued = shop.timestamp().await.unwrap();
+    let delete = ExtendedRequest::ChangeKeyspace(1, KeyspaceChange::Delete(Duration::from_secs(3_600)), issued);
+    shop.call_extended(StoreId(1), delete.clone()).await.unwrap();
+    cluster.terminal.text("keyspace undelete shop").await;
+
+    shop.call_extended(StoreId(1), delete).await.unwrap();
+    assert!(shop.policy().await.unwrap().deletions.is_empty());
 }
 
 /// Does what a file system does to remove files, after its quota of 1 MiB was exceeded several times over.
