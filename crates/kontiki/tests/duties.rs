@@ -200,3 +200,24 @@ async fn the_certificate_in_use_is_overdue_before_it_expires_and_until_a_renewal
     std::fs::rename(renewed.with_extension("key"), path("key")).unwrap();
     is_on_time(&cluster, "certificates").await;
 }
+
+/// A new background task fails this test until somebody has decided how an operator learns that it has stopped.
+#[test]
+fn every_background_task_has_a_duty_or_fails_visibly() {
+    let without_duty = [
+        ("alarms", "the alarm stays active"),
+        ("configuration", "the membership request times out"),
+        ("connections", "health reports the missing connection"),
+        ("foreign_members", "it only reports alarms"),
+        ("naming", "backups continue in the directory without a lineage"),
+        ("publishing", "health reports a member that has never started"),
+        ("removal", "the removed member reports that it has no leader"),
+        ("renewals", "keep-alive requests time out"),
+    ];
+    let upkeep = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../store/src/upkeep");
+    let files = upkeep.read_dir().unwrap().map(|entry| entry.unwrap().path()).filter(|path| path.is_file());
+    let untracked = files.filter(|path| !std::fs::read_to_string(path).unwrap().contains(".progressed("));
+    let mut names: Vec<_> = untracked.map(|path| path.file_stem().unwrap().to_str().unwrap().to_owned()).collect();
+    names.sort();
+    assert_eq!(names, without_duty.map(|(name, _)| name), "see \"Add a background task\" in CONTRIBUTING.md");
+}
