@@ -167,3 +167,44 @@ async fn forced_clones_keep_serving_when_the_original_removes_their_member() {
     }
     put(&original, 1, "original").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_waits_with_a_mistaken_token_is_no_split_brain_and_joins_without_the_token() {
+    let mut cluster = Cluster::prepare(3, &[]);
+    let remove_token = |cluster: &mut Cluster, at: usize| {
+        let mut flags = cluster.flags(at);
+        flags.retain(|flag| !flag.starts_with("--initial-cluster-token"));
+        cluster.set_flags(at, flags);
+    };
+    for at in 0..2 {
+        remove_token(&mut cluster, at);
+        cluster.spawn(at);
+    }
+    put(&cluster, 0, "two").await;
+    cluster.spawn(2);
+    cluster.wait_logged(2, "waiting for a quorum of the initial members").await;
+    tokio::time::sleep(Duration::from_secs(3)).await; // time for several connection attempts and probes
+    for at in 0..3 {
+        assert!(!cluster.log(at).contains("split brain"), "{}", cluster.log(at));
+    }
+    cluster.kill(2);
+    remove_token(&mut cluster, 2);
+    cluster.start_member(2).await;
+    put(&cluster, 2, "three").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_forced_member_that_cannot_be_reached_reports_former_members_until_they_stop() {
+    let mut cluster = Cluster::prepare(3, &[]);
+    cluster.add_flag(2, format!("--listen-peer-urls=http://127.0.0.1:{}", free_ports(1)[0]));
+    cluster.start_all().await;
+    put(&cluster, 2, "together").await;
+    cluster.terminate(2).await;
+    cluster.add_flag(2, "--force-new-cluster".to_owned());
+    cluster.spawn(2);
+    cluster.wait_logged(2, "a former member is still running").await;
+    put(&cluster, 2, "forced").await;
+    cluster.kill(0);
+    cluster.kill(1);
+    cluster.wait_logged(2, "split brain cleared").await;
+}

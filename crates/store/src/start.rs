@@ -391,6 +391,7 @@ impl Opened {
                 former,
                 advertised,
                 dialing.clone(),
+                transport.strangers(),
                 paths.clone(),
                 lock.clone(),
             )));
@@ -400,7 +401,9 @@ impl Opened {
         let files =
             files.map_err(|source| StartError::Io { action: "start threads for", path: data_dir.clone(), source })?;
         stopped.files.get_or_init(|| files);
-        tasks.push(Box::pin(upkeep::foreign_members::follow(store.clone(), transport.strangers(), has_listed_others)));
+        let strangers = transport.strangers();
+        let following = upkeep::foreign_members::follow(store.clone(), strangers, has_listed_others, dialing.clone());
+        tasks.push(Box::pin(following));
         tasks.push(Box::pin(upkeep::foreign_members::appeal(store.clone(), verdicts, removed)));
         tasks.push(Box::pin(flags.tell_ignored(store.clone())));
         tasks.push(Box::pin(rejections::review(store.clone(), rejections, dialing.clone())));

@@ -111,6 +111,11 @@ pub(crate) struct ListedMember {
 }
 
 impl ReceivedList {
+    /// False if the sender is still waiting for its cluster to be bootstrapped.
+    pub fn has_data(&self) -> bool {
+        self.applied > 0 || self.members.iter().any(|member| member.bound)
+    }
+
     /// Decodes the list. None if it is malformed.
     pub fn decode(mut bytes: &[u8]) -> Option<ReceivedList> {
         if bytes.try_get_u8().ok()? != FORMAT {

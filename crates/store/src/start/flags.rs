@@ -33,7 +33,8 @@ impl Identity {
         if self.joined {
             return true; // its cluster already existed
         }
-        if given.initial_cluster_token && self.token != options.initial_cluster_token {
+        // A member list without a token means the default token, so removing a mistaken token is a correction too.
+        if (given.initial_cluster_token || given.initial_cluster) && self.token != options.initial_cluster_token {
             return false;
         }
         let founded = || Identity::founded(&self.name, &options.initial_cluster, &self.token, self.incarnation);

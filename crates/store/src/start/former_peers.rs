@@ -1,17 +1,20 @@
 //! A member that was forced to go on alone keeps an eye on the peers that it has left.
 //!
 //! Those that still count on it call it, and are told that they were removed. But they do not call if they had removed it before,
-//! or were forced, too. Two clusters would then serve under one ID. So it asks them, until it has new members.
+//! or were forced, too, and their calls do not arrive if it is behind NAT. Two clusters would then serve under one ID. So it
+//! asks them, until it has new members.
 //!
 //! A forced copy at another address is a *clone*. Clients do not confuse a clone with the original cluster, so the
 //! original's membership says nothing about the clone, which stops asking.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kontiki_transport::Stranger;
 use kontiki_world::{DirectoryLock, Disk};
+use tokio::sync::watch;
 
 use crate::data_dir::{Identity, Paths, read_text, replace_text};
 use crate::environment::Dialing;
@@ -25,6 +28,12 @@ use crate::upkeep::foreign_members::{MEMORY, report};
 const FORMAT: &str = "kontiki-former-peers 1";
 /// The pause between two rounds, and the longest time to wait for an answer.
 const PAUSE: Duration = Duration::from_secs(2);
+
+/// How long a former peer has kept listing this member without calling it.
+struct Sighting {
+    first: Duration,
+    last: Duration,
+}
 
 /// Writes `member/former-peers`, with the URLs of the others in the state and in the log.
 pub(super) fn record(disk: &dyn Disk, paths: &Paths, identity: &Identity, link: &Link) -> io::Result<()> {
@@ -48,12 +57,13 @@ pub(super) fn read(disk: &dyn Disk, paths: &Paths) -> Vec<String> {
 }
 
 /// Asks at these URLs until the cluster has grown or turns out to be a clone, and then removes the file.
-/// `advertised` are the peer URLs in this member's flags.
+/// `advertised` are the peer URLs in this member's flags, and `callers` are the processes that it has rejected.
 pub(super) async fn watch(
     store: Store,
     urls: Vec<String>,
     advertised: Vec<String>,
     dialing: Dialing,
+    mut callers: watch::Receiver<Option<Stranger>>,
     paths: Paths,
     lock: Arc<DirectoryLock>,
 ) {
@@ -63,6 +73,7 @@ pub(super) async fn watch(
         return;
     }
     let mut rival = None;
+    let mut unaware = BTreeMap::<String, Sighting>::new();
     'watching: while link.configuration.borrow().members().len() == 1 {
         let mut asked = tokio::task::JoinSet::new();
         for url in urls.iter().cloned() {
@@ -83,10 +94,22 @@ pub(super) async fn watch(
             if !list.members.is_empty() && list.members.iter().all(|member| member.id != own.member_id) {
                 report(link, ConflictSource::FormerPeers, Some(conflict(&url)));
                 rival = Some(clock.now());
+            } else if list.members.len() > 1 && list.has_data() {
+                let now = clock.now();
+                unaware.entry(url).or_insert(Sighting { first: now, last: now }).last = now;
             }
         }
-        if rival.take_if(|heard| clock.now() >= *heard + MEMORY).is_some() {
-            report(link, ConflictSource::FormerPeers, None);
+        rival.take_if(|heard| clock.now() >= *heard + MEMORY);
+        unaware.retain(|_, seen| clock.now() < seen.last + MEMORY);
+        // Former peers that can reach this member learn of their removal, and exit or stop serving.
+        if callers.has_changed().unwrap_or(false)
+            && callers.borrow_and_update().as_ref().is_some_and(|caller| caller.identity.cluster_id == own.cluster_id)
+        {
+            unaware.clear();
+        }
+        if rival.is_none() {
+            let stays = unaware.iter().find(|(_, seen)| seen.last >= seen.first + MEMORY);
+            report(link, ConflictSource::FormerPeers, stays.map(|(url, _)| still_running(url)));
         }
         tokio::time::sleep(PAUSE).await;
     }
@@ -113,6 +136,18 @@ async fn runs_elsewhere(store: &Store, advertised: &[String], dialing: &Dialing)
         }
     }
     !Resolved::of(recorded.peer_urls.iter().chain(advertised)).await.same_places(&recorded.peer_urls, advertised)
+}
+
+/// This member keeps serving, because the operator has chosen it.
+fn still_running(url: &str) -> Conflict {
+    let text = format!(
+        "{HISTORY_CONFLICT}: split brain: this member was started with --force-new-cluster, but a former member is \
+         still running at {url}. Former members that have a quorum and cannot reach this member keep accepting writes. \
+         This member keeps serving requests. No data has been deleted on either side. To continue with this member, \
+         stop the former members, move their data directories aside, and add them as new members. To continue with \
+         the former members' cluster, stop this member"
+    );
+    Conflict { isolated: false, text }
 }
 
 fn conflict(url: &str) -> Conflict {

@@ -2,6 +2,8 @@
 //! is restored on its own. The clients and load balancers of that cluster use this address too. The members that
 //! `--force-new-cluster` has left behind can also form such a cluster, in which case both sides detect the conflict.
 
+mod probes;
+
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -10,6 +12,8 @@ use kontiki_raft::NodeId;
 use kontiki_transport::Stranger;
 use tokio::sync::watch;
 
+use self::probes::Probes;
+use crate::environment::Dialing;
 use crate::error::StopReason;
 use crate::link::{ConflictSource, Link};
 use crate::membership::addresses;
@@ -32,10 +36,16 @@ struct Caller {
 }
 
 /// Runs for as long as the store does. `has_listed_others` is true if `--initial-cluster` names more than this member.
-pub(crate) async fn follow(store: Store, mut strangers: watch::Receiver<Option<Stranger>>, has_listed_others: bool) {
+pub(crate) async fn follow(
+    store: Store,
+    mut strangers: watch::Receiver<Option<Stranger>>,
+    has_listed_others: bool,
+    dialing: Dialing,
+) {
     let link = &store.0.link;
     strangers.mark_changed(); // one may have dialed already
     let (mut foreign, mut removed) = (None, BTreeMap::<NodeId, Caller>::new());
+    let mut probes = Probes::default();
     loop {
         let stranger = match tokio::time::timeout(REVIEW, strangers.changed()).await {
             Ok(Ok(())) => strangers.borrow_and_update().clone(),
@@ -51,7 +61,13 @@ pub(crate) async fn follow(store: Store, mut strangers: watch::Receiver<Option<S
                 let since = same.map_or(now, |caller| caller.since);
                 removed.insert(identity.member_id, Caller { since, last: now, boot: identity.boot });
             }
-            Some(stranger) => foreign = Some((stranger, now)),
+            Some(stranger) => {
+                // A split brain takes data on both sides.
+                let has_data = store.reader().applied().0 > 0;
+                if has_data && probes.may_have_data(&stranger, &dialing).await {
+                    foreign = Some((stranger, now));
+                }
+            }
             None => {}
         }
         foreign = foreign.filter(|(stranger, last)| {
