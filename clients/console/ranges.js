@@ -37,6 +37,8 @@ async function use(page) {
   await page.getByText('Balancing is off: ranges are not').waitFor();
   await page.getByText('4 of 4 stores up, 1 range.').waitFor();
   await page.getByText('No locks at').waitFor();
+  await page.locator('.backups').getByText(/^Every 1 min, [1-9]/).waitFor();
+  await page.locator('.duties tr', { hasText: 'Change log' }).getByText('on time').waitFor();
 
   await choose(0, 'Split…');
   await page.getByLabel('Key', { exact: true }).fill('<img src=x onerror=alert(1)>');
@@ -113,7 +115,7 @@ async function outage(page, stores, other) {
   await picture(page, 'sharded-degraded');
 
   await press('Pause store2');
-  await page.getByText('Start store 1 or store 2.').waitFor();
+  await page.getByText('Resume or restart store 2,').first().waitFor();
   await inState(page, 'Down');
   assert.deepStrictEqual((await page.locator('.measure', { hasText: 'Leaders' }).allTextContents()).filter(text => !text.startsWith('Leaders0')), []);
   await picture(page, 'sharded-down');

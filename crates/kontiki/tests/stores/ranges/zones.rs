@@ -39,7 +39,7 @@ async fn the_loss_of_the_zone_with_all_leaders_loses_no_write_and_stops_no_range
     let leads = |status: &Value| {
         status["ranges"].as_array().unwrap().iter().all(|it| it["leader"].is_u64() && zone(&it["leader"]) == 0)
     };
-    let status = terminal.until("", |status| is_spread(status) && leads(status)).await;
+    let status = terminal.until("", |it| it["healthy"] == true && is_spread(it) && leads(it)).await;
     let (range, voters) = (&status["ranges"][0]["id"], status["ranges"][0]["voters"].as_array().unwrap());
     terminal.refuses(&format!("lead {range} {}", voters[2]), "the preferred zone for leaders is z0").await;
     assert_eq!(status["survival"]["vital"], json!({ "zone": [], "host": [] }));
