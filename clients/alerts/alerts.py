@@ -1,5 +1,6 @@
 """Expectations about the alerts of one cluster."""
 
+import os
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -9,13 +10,17 @@ from prometheus import Sample
 from rules import INTERVAL, Rule, alert_rules
 from support import TIMEOUT, eventually, expect
 
+LATENCY_ALERTS = {"etcdHighCommitDurations", "etcdHighFsyncDurations", "etcdMemberCommunicationSlow"}
+"""On a busy machine, these rightly fire without an injected fault."""
+
 
 def rules_of(alerts: list[Sample]) -> set[Rule]:
     return {Rule(it.labels["rule_file"], it.labels["alertname"], it.labels["severity"]) for it in alerts}
 
 
 class Alerts:
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: Cluster, under_test: set[str]) -> None:
+        self.tolerated = set() if os.environ.get("KONTIKI_TESTS") == "thorough" else LATENCY_ALERTS - under_test
         self.cluster = cluster
         self.was_silent = False
         self.fired: set[Rule] = set()
@@ -33,8 +38,8 @@ class Alerts:
         """Waits until every node reports a healthy cluster, and no alert is pending or firing."""
 
         def check() -> None:
-            active = rules_of(self.series("ALERTS"))
-            expect(not active, f"still pending or firing: {sorted(rule.name for rule in active)}")
+            active = {rule.name for rule in rules_of(self.series("ALERTS"))} - self.tolerated
+            expect(not active, f"still pending or firing: {sorted(active)}")
             healthy = sum(sample.value for sample in self.series("kontiki_cluster_state", state="healthy"))
             expect(healthy == len(self.cluster.nodes), f"only {healthy:.0f} nodes report a healthy cluster")
 

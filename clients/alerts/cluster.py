@@ -72,7 +72,7 @@ class Node:
 
     @contextmanager
     def fault(self, name: str, directory: Path | None = None) -> Iterator[None]:
-        """Enables one of the faults in trouble.c and reads.c."""
+        """Enables one of the faults in trouble.c."""
         switch = self.directory / name
         switch.symlink_to(directory or self.data)
         try:

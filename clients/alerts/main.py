@@ -3,7 +3,6 @@
 import argparse
 import fnmatch
 import importlib
-import os
 import shutil
 import sys
 import tempfile
@@ -23,13 +22,11 @@ from scenario import SCENARIOS, Scenario, static_problems
 from support import command, expect
 
 HERE = Path(__file__).resolve().parent
-LATENCY_ALERTS = {"etcdHighCommitDurations", "etcdHighFsyncDurations"}
-"""On a busy machine, these rightly fire without an injected fault."""
 
 
 def open_lab(binary: Path, directory: Path, cleanup: ExitStack) -> Lab:
     library = directory / "faults.so"
-    command("cc", "-shared", "-fPIC", "-o", library, ROOT / "crates/kontiki/tests/support/trouble.c", HERE / "reads.c")
+    command("cc", "-shared", "-fPIC", "-o", library, ROOT / "crates/kontiki/tests/support/trouble.c")
     authority = Authority(directory / "ca")
     return Lab(binary, directory, library, authority, Prometheus(directory / "prometheus", authority.ca_file, cleanup))
 
@@ -39,7 +36,7 @@ def start_neighbor(lab: Lab, product: Product, cleanup: ExitStack) -> Alerts:
     cluster = Cluster(lab, product, f"healthy-{product.name.lower()}", cleanup)
     cluster.start(1, *cluster.backup_flags)
     cleanup.enter_context(repeating(cluster.put, pause=5))
-    return Alerts(cluster)
+    return Alerts(cluster, under_test=set())
 
 
 def attempt(scenario: Scenario, lab: Lab) -> set[Rule] | None:
@@ -70,10 +67,9 @@ def run(binary: Path, scenarios: list[Scenario], jobs: int) -> None:
         total = sum(len(alert_rules(product)) for product in Product)
         print(f"{len(tested)} of {total} rules were silent, fired and resolved.")
         lab.prometheus.check_evaluations()
-        tolerated = set() if os.environ.get("KONTIKI_TESTS") == "thorough" else LATENCY_ALERTS
         for neighbor in neighbors:
             neighbor.silent()
-            false_alarms = {rule.name for rule in neighbor.ever_fired()} - tolerated
+            false_alarms = {rule.name for rule in neighbor.ever_fired()} - neighbor.tolerated
             expect(not false_alarms, f"{neighbor.cluster.name} raised {false_alarms}")
     if None in results:
         sys.exit(f"{results.count(None)} of {len(results)} scenarios failed.")

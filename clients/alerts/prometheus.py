@@ -27,6 +27,7 @@ class Prometheus:
             (directory / product.value).write_text(shortened(product))
         job = {
             "job_name": "kontiki",
+            "enable_http2": False,  # so that a scrape that times out closes its connection
             "tls_config": {"ca_file": str(ca_file)},
             "file_sd_configs": [{"files": ["targets/*.json"], "refresh_interval": "5s"}],
         }

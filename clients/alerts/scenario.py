@@ -27,7 +27,7 @@ class Scenario:
         """Returns the rules that were silent, fired and resolved."""
         with ExitStack() as cleanup:
             cluster = Cluster(lab, self.product, self.name, cleanup)
-            alerts = Alerts(cluster)
+            alerts = Alerts(cluster, under_test=self.alerts)
             try:
                 self.steps(cluster, alerts)
                 alerts.silent()

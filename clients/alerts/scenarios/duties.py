@@ -9,7 +9,7 @@ import tikv
 from alerts import Alerts
 from certificates import DAY
 from cluster import Cluster
-from faults import repeating, unavailable
+from faults import repeating
 from rules import HOLD, Product
 from scenario import scenario
 from support import eventually, expect, http
@@ -64,7 +64,7 @@ def duty_resolved_timestamp(cluster: Cluster, alerts: Alerts) -> None:
         1, "--report-interval=250ms", f"--backup-to={cluster.backups}", "--backup-changes-interval=1s"
     )
     alerts.silent()
-    with repeating(lambda: tikv.prewrite(store, b"key" + os.urandom(4), b"primary", tikv.recent_timestamp()), pause=3):
+    with repeating(lambda: tikv.prewrite(store, b"key" + os.urandom(4), b"primary", tikv.recent_timestamp()), pause=33):
         alerts.overdue("resolved-timestamp", cause="transaction")
 
 
@@ -72,9 +72,10 @@ def duty_resolved_timestamp(cluster: Cluster, alerts: Alerts) -> None:
 def duty_table_compaction(cluster: Cluster, alerts: Alerts) -> None:
     [store] = cluster.start(1)
     alerts.silent()
-    with unavailable(store.data / "tables"):
-        cluster.put()
-        alerts.overdue("compaction", cause="compaction")
+    moved = (store.data / "tables").rename(store.data / "moved")
+    cluster.put()
+    alerts.overdue("compaction", cause="compaction")
+    moved.rename(store.data / "tables")
 
 
 @scenario(Product.ETCD, duties=["scrub"])
@@ -83,7 +84,7 @@ def duty_scrub(cluster: Cluster, alerts: Alerts) -> None:
     [node] = cluster.start(1)
     cluster.put("key", os.urandom(50_000))
     alerts.silent()
-    with node.fault("hung-reads"):
+    with node.fault("hung-scrub"):
         alerts.overdue("scrub", cause="scrub")
 
 
