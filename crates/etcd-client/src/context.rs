@@ -128,6 +128,12 @@ impl Context {
         Ok(connection)
     }
 
+    /// Sends further calls to the next endpoint that can be reached. Calls in progress keep their connection.
+    pub(crate) async fn switch_endpoint(&self) -> Result<(), Failure> {
+        let next = self.last.take().map_or(0, |connection| connection.position + 1);
+        self.kept(next, self.deadline()).await.map(drop)
+    }
+
     /// True if a learner has refused a call that another endpoint may accept.
     fn skips_learner(&self, refusal: Option<Refusal>) -> bool {
         refusal == Some(Refusal::Learner) && self.settings.endpoints.len() > 1

@@ -81,11 +81,31 @@ pub async fn next_renewal(context: &Context, id: i64, ttl: i64) -> Result<LeaseK
             sleep(RENEWAL_PAUSE).await;
         }
     };
-    let outcome = timeout(ttl, attempts).await;
+    // A hung member neither responds nor closes its connection. But it may only be slow, so its attempt continues.
+    let renewal = async {
+        tokio::select! {
+            answer = attempts => answer,
+            answer = renew_elsewhere(context, id, ttl) => answer,
+        }
+    };
+    let outcome = timeout(ttl, Box::pin(renewal)).await;
     outcome.map_err(|_| {
         let failure = last_failure.unwrap_or_else(|| Failure::error("no member responded"));
         failure.within("failed to renew the lease within its TTL")
     })
+}
+
+/// Once half of the TTL has passed, tries the endpoints in turn, each for a fraction of the remaining time.
+async fn renew_elsewhere(context: &Context, id: i64, ttl: Duration) -> LeaseKeepAliveResponse {
+    sleep(ttl / 2).await;
+    loop {
+        if context.switch_endpoint().await.is_ok()
+            && let Ok(Ok(answer)) = timeout(ttl / 6, context.read(async |from| renew_at(from, id).await)).await
+        {
+            return answer;
+        }
+        sleep(RENEWAL_PAUSE).await;
+    }
 }
 
 /// Renews a lease once at this member. The stream of requests stays open until the response arrives, because etcd's

@@ -54,6 +54,27 @@ async fn a_keep_alive_outlasts_an_outage_that_is_shorter_than_the_lease() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_keep_alive_moves_from_a_hung_member_to_the_next_endpoint() {
+    let cluster = Cluster::start(3, &[]).await;
+    let leader = cluster.wait_leader().await;
+    let follower = (leader + 1) % 3;
+    let endpoints = format!("--endpoints={},{}", cluster.client_url(follower), cluster.client_url(leader));
+    let granted = told(cluster.directory(), &["ctl", &endpoints, "lease", "grant", "18"]);
+    let lease = granted.split(' ').nth(1).unwrap();
+    let log = cluster.directory().join("keep-alive.log");
+    let mut ctl = kontiki();
+    // Otherwise a failed ping could close the connection in time.
+    ctl.args(["ctl", &endpoints, "--keepalive-time=60s", "lease", "keep-alive", lease]);
+    let _keeper = Process::with_log(&mut ctl, &log);
+    let renewals = || std::fs::read_to_string(&log).unwrap().matches("keepalived").count();
+    until("the lease is renewed", || renewals() > 0);
+    cluster.pause(follower);
+    let before = renewals();
+    until("another member renews the lease", || renewals() > before);
+    cluster.resume(follower);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_learner_among_the_endpoints_is_skipped() {
     let cluster = Cluster::start(1, &[]).await;
     let dir = cluster.directory();
