@@ -73,11 +73,14 @@ pub async fn list(cluster: &Cluster) -> Result<Answer, Failure> {
 }
 
 /// The rights that the flags name. Steering comes first, so that a user can keep it while the cluster closes.
-fn named(cluster: &Cluster, args: &RightArgs) -> Result<Vec<Right>, Failure> {
+fn named(cluster: &Cluster, policy: &Policy, args: &RightArgs) -> Result<Vec<Right>, Failure> {
     if args.name.is_empty() || args.name.to_ascii_uppercase().trim_start_matches('/').starts_with("CN=") {
         return Err(Failure::arguments("specify only the common name, for example shop for the subject CN=shop"));
     }
-    let scope = |name: &String| if name == "*" { Ok(Scope::All) } else { cluster.keyspace(name).map(Scope::Keyspace) };
+    // A permanently deleted keyspace has no name any more, and is listed by its ID.
+    let deleted = |name: &str| policy.deletions.keys().copied().find(|id| name == format!("#{id}"));
+    let keyspace = |name: &str| cluster.keyspace(name).or_else(|missing| deleted(name).ok_or(missing));
+    let scope = |name: &String| if name == "*" { Ok(Scope::All) } else { keyspace(name.as_str()).map(Scope::Keyspace) };
     let flags = [(args.steer, Right::Steer), (args.monitor, Right::Monitor)].into_iter().filter(|(is_set, _)| *is_set);
     let reads = args.read.iter().map(|name| scope(name).map(Right::Read));
     flags
@@ -100,7 +103,7 @@ fn refuse_store(cluster: &Cluster, policy: &Policy, name: &str) -> Result<(), Fa
 
 pub async fn grant(cluster: &Cluster, args: &RightArgs) -> Result<Answer, Failure> {
     let (policy, name) = (policy(cluster).await?, &args.name);
-    let rights = named(cluster, args)?;
+    let rights = named(cluster, &policy, args)?;
     if !args.steer {
         refuse_store(cluster, &policy, name)?;
     }
@@ -132,7 +135,7 @@ pub async fn revoke(cluster: &Cluster, args: &RightArgs) -> Result<Answer, Failu
         refuse_store(cluster, &policy, name)?;
         return Err(Failure::error(format!("{shown} has no permissions")).advising(see()));
     };
-    let mut rights = Some(named(cluster, args)?).filter(|named| !named.is_empty()).unwrap_or(granted.clone());
+    let mut rights = Some(named(cluster, &policy, args)?).filter(|named| !named.is_empty()).unwrap_or(granted.clone());
     let left: Vec<Right> = granted.iter().copied().filter(|right| !rights.contains(right)).collect();
     // Whoever revokes a right believes afterwards that it is gone.
     if rights.iter().any(|right| !granted.contains(right)) {

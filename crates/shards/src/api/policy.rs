@@ -61,6 +61,8 @@ pub struct Policy {
     pub has_spanned_three_zones: bool,
     /// The keyspaces that have limits, by their numbers.
     pub keyspaces: BTreeMap<u32, KeyspaceLimits>,
+    /// The entries of each keyspace's configuration in PD that are stored only for its clients to read.
+    pub keyspace_metadata: BTreeMap<u32, BTreeMap<String, String>>,
     /// The keyspaces that have been deleted, by their numbers.
     pub deletions: BTreeMap<u32, KeyspaceDeletion>,
     /// Safe points that apply where they are later than that of the whole cluster.
@@ -93,6 +95,8 @@ pub enum Decision {
     Restored(Timestamp),
     /// Sets [`Policy::has_spanned_three_zones`].
     SpannedThreeZones(bool),
+    /// Sets or removes the value of a key in [`Policy::keyspace_metadata`].
+    KeyspaceMetadata(u32, String, Option<String>),
 }
 
 impl Decision {
@@ -107,6 +111,7 @@ impl Decision {
             Decision::SpannedThreeZones(is_so) => ("store/three-zones".to_owned(), is_so.then(String::new)),
             Decision::Keep(number, keep) => (format!("keep/{number}"), keep.map(|keep| keep.as_millis().to_string())),
             Decision::Quota(number, bytes) => (format!("quota/{number}"), bytes.map(|bytes| bytes.to_string())),
+            Decision::KeyspaceMetadata(number, key, value) => (format!("metadata/{number}/{key}"), value.clone()),
             Decision::Grant(name, right) => (format!("right/{right}/{name}"), Some(String::new())),
             Decision::Revoke(name, right) => (format!("right/{right}/{name}"), None),
             Decision::Restored(at) => ("restored".to_owned(), Some(at.to_string())),
@@ -170,12 +175,12 @@ impl Policy {
         Span::with_prefix(format!("{PREFIX}store/").as_bytes())
     }
 
-    /// True if a setting has a right, a limit, the deletion of a keyspace or the zones for leaders.
+    /// True if a setting has a right, a limit, the configuration or deletion of a keyspace, or the zones for leaders.
     #[must_use]
     pub fn is_decision(key: &[u8]) -> bool {
         let is_of = |rest: &[u8], kind: &str| rest.starts_with(kind.as_bytes());
         let rest = key.strip_prefix(PREFIX.as_bytes());
-        let kinds = ["right/", "keep/", "quota/", "gc/", "deleted/", "leader-zones"];
+        let kinds = ["right/", "keep/", "quota/", "gc/", "metadata/", "deleted/", "leader-zones"];
         rest.is_some_and(|rest| kinds.iter().any(|kind| is_of(rest, kind)))
     }
 
@@ -187,6 +192,10 @@ impl Policy {
 
     pub(crate) fn gc_management_key(keyspace: u32) -> Bytes {
         format!("{PREFIX}gc/{keyspace}").into()
+    }
+
+    pub(crate) fn metadata_prefix(keyspace: u32) -> Bytes {
+        format!("{PREFIX}metadata/{keyspace}/").into()
     }
 
     /// The setting that exists once a store has confirmed that it understands changes of keyspaces.
@@ -237,6 +246,13 @@ impl Policy {
             }
             ("gc", number) => {
                 self.keyspaces.entry(number.parse().ok()?).or_default().gc_management = GcManagement::named(value);
+            }
+            ("metadata", rest) => {
+                let (number, key) = rest.split_once('/')?;
+                self.keyspace_metadata
+                    .entry(number.parse().ok()?)
+                    .or_default()
+                    .insert(key.to_owned(), value.to_owned());
             }
             ("safe-point", rest) => {
                 let (scope, safe_point) = rest.split_once('/')?;

@@ -7,8 +7,8 @@ use kontiki_txn::{Fault, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::api::{
-    Closure, Error, Hold, Keyspace, KeyspaceDeletion, RESTORE_MARK, RangeId, Response, Row, Scope, Setting, Span,
-    StoreId, StoreInfo, StoreState,
+    Closure, Error, Hold, Keyspace, KeyspaceDeletion, Policy, RESTORE_MARK, RangeId, Response, Row, Scope, Setting,
+    Span, StoreId, StoreInfo, StoreState,
 };
 use crate::codec::{decode, encode};
 use crate::command::Update;
@@ -365,7 +365,8 @@ impl Table {
         self.put_setting(KeyspaceDeletion::key(id), record.value(), rows)?;
         self.add_keyspace(id, Keyspace::tombstone(id).name, rows);
         // Its clients are gone, and would never remove their GC barriers and their own settings.
-        for prefix in [Hold::key(Scope::Keyspace(id), b""), format!("/keyspaces/tidb/{id}/").into()] {
+        let holds = Hold::key(Scope::Keyspace(id), b"");
+        for prefix in [holds, Policy::metadata_prefix(id), format!("/keyspaces/tidb/{id}/").into()] {
             self.change(Update::DeleteSettings(Span::with_prefix(&prefix)), rows)?;
         }
         Ok(())

@@ -102,6 +102,32 @@ impl Store {
         Ok(self.safe_points_in(scope).await?.collected)
     }
 
+    /// [`Store::collect_garbage_in`] for several scopes, with a single search for locks. Returns the lowest safe point.
+    #[doc(hidden)]
+    pub async fn collect_garbage_in_each(
+        &self,
+        scopes: &[Scope],
+        wanted: Timestamp,
+        client: &Client,
+    ) -> Result<Timestamp, TxnError> {
+        if let [only] = scopes {
+            return self.collect_garbage_in(*only, wanted, client).await;
+        }
+        let mut steps = BTreeMap::new();
+        for scope in scopes {
+            let allowed = self.announce_safe_point_in(*scope, wanted).await?;
+            if allowed > self.0.policy().safe_point(*scope, self.0.safe_point()) {
+                steps.insert(*scope, allowed);
+            }
+        }
+        if !steps.is_empty() {
+            self.0.collect_garbage(client, &steps).await?;
+        }
+        self.0.refresh_table(self.0.deadline()).await?;
+        let policy = self.0.policy();
+        Ok(scopes.iter().map(|scope| policy.safe_point(*scope, self.0.safe_point())).min().unwrap_or_default())
+    }
+
     /// About how many bytes the ranges that this store leads have, and how many of them are old versions.
     pub(crate) fn old_versions(&self) -> (u64, u64) {
         let add = |(all, old): (u64, u64), replica: std::sync::Arc<crate::replica::Replica>| {

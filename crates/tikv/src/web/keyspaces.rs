@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode};
 use kontiki_shards::{
-    GcManagement, Keyspace, KeyspaceChange, Placement, Policy, Request as StoreRequest, Response as StoreResponse,
-    Steer,
+    Decision, GcManagement, Keyspace, KeyspaceChange, Placement, Policy, Request as StoreRequest,
+    Response as StoreResponse, Steer,
 };
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -16,6 +16,10 @@ use crate::services::placement::members::keyspace_details;
 use crate::shared::Server;
 use crate::web::guard;
 use crate::web::responses::{self, Refusal, expect};
+
+/// Every store keeps the configuration in memory, and each key takes a log entry.
+const CONFIG_KEYS_MAX: usize = 64;
+const CONFIG_BYTES_MAX: usize = 64 << 10;
 
 /// A null value removes its key.
 type Config = BTreeMap<String, Option<String>>;
@@ -47,12 +51,8 @@ pub(super) async fn answer(server: &Server, request: &Request<Bytes>, rest: &str
         }
         ["", name, "config"] => {
             let patch: ConfigPatch = guard::admit_program(request, Method::PATCH, &server.store.stores().borrow())?;
-            let change = change_for(patch.config)?;
-            let keyspace = named(server, name).await?;
-            if let Some(change) = change {
-                server.client.change_keyspace(keyspace.id, change).await?;
-            }
-            describe(&keyspace, &server.client.policy().await?)
+            let changes = Changes::parse(patch.config)?;
+            changes.apply(server, &named(server, name).await?).await?
         }
         ["", _, "state"] => {
             let text = "the state of a keyspace cannot be set: use `kontiki ranges keyspace delete` or `kontiki ranges \
@@ -119,47 +119,81 @@ async fn list(server: &Server, query: &str) -> Result<Value, Refusal> {
     Ok(json!({ "keyspaces": page, "next_page_token": next.unwrap_or_default() }))
 }
 
+/// Repeating a request is harmless, and completes one that failed halfway. It never replaces a configured value.
 async fn create(server: &Server, NewKeyspace { name, config }: NewKeyspace) -> Result<Value, Refusal> {
-    let change = change_for(config)?;
-    let existed = all(server).await?.iter().any(|keyspace| keyspace.name == name);
+    let changes = Changes::parse(config.clone())?;
     let StoreResponse::Number(id) =
         server.client.call(StoreRequest::Steer(Steer::CreateKeyspace(name.clone()))).await?
     else {
         return Err(Refusal::unexpected());
     };
     let id = u32::try_from(id).map_err(|_| Refusal::unexpected())?;
-    let present = KeyspaceChange::ManageGc(server.store.policy().gc_management(id));
-    if let Some(change) = change.filter(|change| *change != present) {
-        let advice = "Set the configuration with PATCH /pd/api/v2/keyspaces/NAME/config";
-        if existed {
-            let text = format!("keyspace {name:?} already exists with a different configuration. {advice}");
+    let present = keyspace_details(id, &server.client.policy().await?).config;
+    for (key, wanted) in config.unwrap_or_default() {
+        if present.get(&key).is_some_and(|value| Some(value) != wanted.as_ref()) {
+            let text = format!(
+                "keyspace {name:?} already exists with a different value for {key:?}: change it with PATCH \
+                 /pd/api/v2/keyspaces/NAME/config"
+            );
             return Err(Refusal::new(StatusCode::CONFLICT, text));
         }
-        if let Err(error) = server.client.change_keyspace(id, change).await {
-            let text = format!("keyspace {name:?} was created, but could not be configured: {error}. {advice}");
-            return Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, text));
-        }
     }
-    Ok(describe(&Keyspace { id, name }, &server.client.policy().await?))
+    let keyspace = Keyspace { id, name };
+    changes.apply(server, &keyspace).await.map_err(|error| {
+        let text = format!(
+            "keyspace {:?} was created, but could not be configured: {error}. Repeat this request to configure it",
+            keyspace.name
+        );
+        Refusal::new(StatusCode::SERVICE_UNAVAILABLE, text)
+    })
 }
 
-/// Rejects every key and value that would have no effect.
-fn change_for(config: Option<Config>) -> Result<Option<KeyspaceChange>, Refusal> {
-    const KEY: &str = GcManagement::CONFIG_KEY;
-    let config = config.unwrap_or_default();
-    if let Some(other) = config.keys().find(|key| *key != KEY) {
-        return Err(Refusal::invalid(format!(
-            "the keyspace configuration key {other:?} is not supported: the only supported key is {KEY}. To set a quota \
-             or a retention period, use `kontiki ranges keyspace set`"
-        )));
+/// The validated `config` of a request.
+struct Changes {
+    gc: Option<KeyspaceChange>,
+    /// As in PD, any other key is stored for the keyspace's clients.
+    metadata: Config,
+}
+
+impl Changes {
+    fn parse(config: Option<Config>) -> Result<Changes, Refusal> {
+        const KEY: &str = GcManagement::CONFIG_KEY;
+        let mut metadata = config.unwrap_or_default();
+        let bytes: usize = metadata.iter().map(|(key, value)| key.len() + value.as_ref().map_or(0, String::len)).sum();
+        if metadata.len() > CONFIG_KEYS_MAX || bytes > CONFIG_BYTES_MAX {
+            return Err(Refusal::invalid(format!(
+                "config must have at most {CONFIG_KEYS_MAX} keys and {CONFIG_BYTES_MAX} bytes"
+            )));
+        }
+        let Some(value) = metadata.remove(KEY) else { return Ok(Changes { gc: None, metadata }) };
+        let parse = |name: &str| {
+            GcManagement::named(name).ok_or_else(|| {
+                Refusal::invalid(format!("{KEY} must be \"unified\" or \"keyspace_level\", not {name:?}"))
+            })
+        };
+        let management = value.as_deref().filter(|name| !name.is_empty()).map(parse).transpose()?;
+        Ok(Changes { gc: Some(KeyspaceChange::ManageGc(management)), metadata })
     }
-    let Some(value) = config.get(KEY) else { return Ok(None) };
-    let parse = |name: &str| {
-        GcManagement::named(name)
-            .ok_or_else(|| Refusal::invalid(format!("{KEY} must be \"unified\" or \"keyspace_level\", not {name:?}")))
-    };
-    let management = value.as_deref().filter(|name| !name.is_empty()).map(parse).transpose()?;
-    Ok(Some(KeyspaceChange::ManageGc(management)))
+
+    /// Returns the description of the keyspace, with a warning for each key that the stores do not act on.
+    async fn apply(self, server: &Server, keyspace: &Keyspace) -> Result<Value, kontiki_shards::Error> {
+        let present = KeyspaceChange::ManageGc(server.client.policy().await?.gc_management(keyspace.id));
+        if let Some(change) = self.gc.filter(|change| *change != present) {
+            server.client.change_keyspace(keyspace.id, change).await?;
+        }
+        let mut warnings = Vec::new();
+        for (key, value) in self.metadata {
+            if value.is_some() {
+                warnings.push(format!("{key:?} is stored for clients to read, but has no effect on the stores"));
+            }
+            server.client.decide(&Decision::KeyspaceMetadata(keyspace.id, key, value)).await?;
+        }
+        let mut described = describe(keyspace, &server.client.policy().await?);
+        if !warnings.is_empty() {
+            described["warnings"] = json!(warnings);
+        }
+        Ok(described)
+    }
 }
 
 fn describe(keyspace: &Keyspace, policy: &Policy) -> Value {

@@ -319,6 +319,22 @@ async fn commands_and_pages_need_their_rights_and_a_revocation_reaches_open_conn
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_permission_for_a_removed_keyspace_is_harmless_and_can_be_revoked() {
+    let cluster = Guarded::start().await;
+    let terminal = &cluster.terminal;
+    terminal.text(&by("admin", "access grant teller --write shop")).await;
+    terminal.text(&by("admin", "keyspace delete shop --keep 0s")).await;
+    terminal.until(&by("admin", "access list"), |list| list.to_string().contains("#2")).await;
+
+    let hold = pdpb::UpdateServiceGcSafePointRequest { service_id: "export".into(), ttl: 60, ..Default::default() };
+    let response = cluster.call(("teller", 0), "/pdpb.PD/UpdateServiceGCSafePoint", &[], &hold.encode_to_vec()).await;
+    assert!(response.contains("export") || response.contains("gc_worker"), "{response}");
+
+    terminal.text(&by("admin", "access revoke teller --write #2")).await;
+    commit(&cluster.bank("teller"), &[("k", "v")]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_store_that_cannot_enforce_the_rights_ends_and_says_why() {
     let Guarded { stores: [first, mut second], terminal } = Guarded::start().await;
     let flags = [("cert-file", "store.crt"), ("key-file", "store.key"), ("cacert", "ca.crt")];

@@ -45,7 +45,7 @@ async fn keyspaces_are_created_configured_and_listed() {
     assert_eq!(create(&cluster, "a/b", gc("keyspace_level")).await, 200);
     assert_eq!(create(&cluster, "a/b", gc("unified")).await, 409);
     assert_eq!(create(&cluster, "wrong", gc("sometimes")).await, 400);
-    assert_eq!(create(&cluster, "wrong", json!({ "user_kind": "basic" })).await, 400);
+    assert_eq!(create(&cluster, "wrong", (0..65).map(|key| (key.to_string(), "v")).collect()).await, 400);
     let from_browser = "Origin: http://pd.storage.svc:2379\r\n";
     assert_eq!(http(&cluster, "POST", "", from_browser, json!({ "name": "wrong" })).await.0, 403);
     assert_eq!(get("/wrong").await.0, 404);
@@ -63,6 +63,30 @@ async fn keyspaces_are_created_configured_and_listed() {
     let details = keyspacepb::KeyspaceMetaExtension::decode(all.keyspaces[2].clone()).unwrap();
     assert_eq!(details.state(), keyspacepb::KeyspaceState::Disabled);
     assert_eq!(json!(details.config), gc("unified"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn other_configuration_is_stored_and_a_repeated_request_completes_it() {
+    let cluster = Operated::start(1, &[]).await;
+    assert_eq!(create(&cluster, "shop", Value::Null).await, 200);
+    let config = json!({ "gc_management_type": "unified", "team/owner": "sales" });
+    for _ in 0..2 {
+        let (status, created) = http(&cluster, "POST", "", "", json!({ "name": "shop", "config": config })).await;
+        assert_eq!(status, 200, "{created}");
+        assert!(created["warnings"][0].as_str().unwrap().contains("team/owner"));
+    }
+    assert_eq!(create(&cluster, "shop", json!({ "team/owner": "support" })).await, 409);
+    assert_eq!(http(&cluster, "GET", "/shop", "", Value::Null).await.1["config"], config);
+
+    let patch = json!({ "config": { "team/owner": null, "tier": "1" } });
+    let patched = http(&cluster, "PATCH", "/shop/config", "", patch).await.1;
+    assert_eq!(patched["config"], json!({ "gc_management_type": "unified", "tier": "1" }));
+    cluster.terminal.text("keyspace delete shop --keep 0s").await;
+    wait_for(async || {
+        let metadata = cluster.client.policy().await.unwrap().keyspace_metadata;
+        metadata.is_empty().then_some(()).ok_or(format!("{metadata:?}"))
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -174,7 +174,9 @@ fn meta(server: &Session<'_>, keyspace: &Keyspace) -> Bytes {
 pub(crate) fn keyspace_details(id: u32, policy: &Policy) -> KeyspaceMetaExtension {
     let state = if policy.deletions.contains_key(&id) { KeyspaceState::Disabled } else { KeyspaceState::Enabled };
     let entry = |management: GcManagement| (GcManagement::CONFIG_KEY.to_owned(), management.name().to_owned());
-    KeyspaceMetaExtension { state: state.into(), config: policy.gc_management(id).map(entry).into_iter().collect() }
+    let mut config = policy.keyspace_metadata.get(&id).cloned().unwrap_or_default();
+    config.extend(policy.gc_management(id).map(entry));
+    KeyspaceMetaExtension { state: state.into(), config }
 }
 
 /// Looks for something in the cluster. What this store knows may be old, so it catches up before it reports none.

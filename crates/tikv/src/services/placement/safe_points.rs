@@ -7,7 +7,7 @@
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
-use kontiki_shards::{GcManagement, Hold, Right, SafePoints, Scope};
+use kontiki_shards::{GcManagement, Hold, Policy, Right, SafePoints, Scope};
 use kontiki_tikv_api::pdpb::{self, GcBarrierInfo, KeyspaceScope};
 use kontiki_txn::Timestamp;
 use prost::Message as _;
@@ -45,8 +45,11 @@ fn advanced_scopes(server: &Session<'_>, keyspace: Option<u32>) -> Result<Vec<Sc
 
 /// The state of one scope, or of the one among several that has come least far.
 async fn state(server: &Session<'_>, keyspace: Option<u32>) -> Result<SafePoints, Status> {
-    let states =
-        collected_scopes(server, keyspace, Right::Read)?.into_iter().map(|scope| server.store.safe_points_in(scope));
+    least_advanced(server, collected_scopes(server, keyspace, Right::Read)?).await
+}
+
+async fn least_advanced(server: &Session<'_>, scopes: Vec<Scope>) -> Result<SafePoints, Status> {
+    let states = scopes.into_iter().map(|scope| server.store.safe_points_in(scope));
     let states = try_join_all(states).await.map_err(status)?;
     Ok(states.into_iter().min_by_key(|state| state.collected).expect("there is a scope"))
 }
@@ -57,15 +60,8 @@ pub(crate) async fn advance(
     keyspace: Option<u32>,
     wanted: Timestamp,
 ) -> Result<Timestamp, Status> {
-    let mut lowest = Timestamp::MAX;
-    for scope in advanced_scopes(server, keyspace)? {
-        lowest = lowest.min(advance_in(server, scope, wanted).await?);
-    }
-    Ok(lowest)
-}
-
-async fn advance_in(server: &Session<'_>, scope: Scope, wanted: Timestamp) -> Result<Timestamp, Status> {
-    let SafePoints { now, collected, .. } = server.store.safe_points_in(scope).await.map_err(status)?;
+    let scopes = advanced_scopes(server, keyspace)?;
+    let SafePoints { now, collected, .. } = least_advanced(server, scopes.clone()).await?;
     if wanted > now {
         let text = format!(
             "the safe point {wanted} is in the future and would block all new transactions: the current timestamp is \
@@ -80,8 +76,21 @@ async fn advance_in(server: &Session<'_>, scope: Scope, wanted: Timestamp) -> Re
     // take longer than the client waits, so it has its own task.
     let (store, client) = (server.store.clone(), server.client.clone());
     let failed = |error: &dyn std::fmt::Display| Status::unavailable(format!("cannot advance the safe point: {error}"));
-    let raised = tokio::spawn(async move { store.collect_garbage_in(scope, wanted, &client).await }).await;
+    let raised = tokio::spawn(async move { store.collect_garbage_in_each(&scopes, wanted, &client).await }).await;
     raised.map_err(|error| failed(&error))?.map_err(|error| failed(&error))
+}
+
+/// Permissions outlive their keyspace, which must not keep a client from protecting its other keyspaces. If there are no
+/// others, the scopes stay, so that the client is told of the deletion.
+fn without_removed(mut scopes: Vec<Scope>, policy: &Policy) -> Vec<Scope> {
+    let exists = |scope: &Scope| {
+        let Scope::Keyspace(id) = scope else { return true };
+        policy.deletions.get(id).is_none_or(|deletion| deletion.expired.is_none())
+    };
+    if scopes.iter().any(exists) {
+        scopes.retain(exists);
+    }
+    scopes
 }
 
 /// Sets or removes the entry of a service. Returns the state in which it is least likely to hold.
@@ -93,7 +102,8 @@ async fn set_hold(
     ttl: i64,
 ) -> Result<SafePoints, Status> {
     let hold = |scope| server.store.hold_safe_point_in(scope, service.clone(), Timestamp(wanted), ttl);
-    let states = try_join_all(server.scopes(keyspace, Right::Read)?.into_iter().map(hold)).await.map_err(status)?;
+    let scopes = without_removed(server.scopes(keyspace, Right::Read)?, &server.store.policy());
+    let states = try_join_all(scopes.into_iter().map(hold)).await.map_err(status)?;
     Ok(states.into_iter().max_by_key(|state| state.lowest().safe_point).expect("there is a scope"))
 }
 
@@ -256,4 +266,23 @@ pub(crate) async fn describe(
         keyspace.is_some_and(|id| server.store.policy().has_keyspace_level_gc(Scope::Keyspace(id)));
     let more = pdpb::GcStateExtension { is_keyspace_level_gc };
     Ok(pdpb::DescribedGcState { header, gc_state: [gc_state.encode_to_vec(), more.encode_to_vec()].concat().into() })
+}
+
+#[cfg(test)]
+mod tests {
+    use kontiki_shards::Setting;
+
+    use super::*;
+
+    #[test]
+    fn a_service_safe_point_skips_only_keyspaces_that_are_permanently_deleted() {
+        let deletion = |id: u32, record: &'static str| Setting {
+            key: format!("/kontiki/policy/deleted/{id}").into(),
+            value: record.into(),
+            ..Setting::default()
+        };
+        let policy = Policy::read(&[deletion(1, "5 0 6 expired"), deletion(2, "5 1000 - recoverable")]);
+        assert_eq!(without_removed([1, 2, 3].map(Scope::Keyspace).to_vec(), &policy), [2, 3].map(Scope::Keyspace));
+        assert_eq!(without_removed(vec![Scope::Keyspace(1)], &policy), [Scope::Keyspace(1)]);
+    }
 }
