@@ -152,8 +152,11 @@ pub fn judge(seen: &Observation) -> ClusterHealth {
         Some(1) => format!("Writes work, and the cluster can tolerate one more {noun} failure."),
         Some(spare) => format!("Writes work, and the cluster can tolerate {spare} more {noun} failures."),
     };
-    let repair = [Silent, Hung, DiskHangs, DiskFull, CutOff, Abandoned, Hidden]
+    // etcd clients need only one member, and may never reach the others. That must not conceal a known problem.
+    let hidden = (seen.product != Product::Etcd || seen.troubles.is_empty()).then_some(Hidden);
+    let repair = [Silent, Hung, DiskHangs, DiskFull, CutOff, Abandoned]
         .into_iter()
+        .chain(hidden)
         .find_map(|condition| seen.repair(&all, condition));
     match (repair.or_else(|| seen.relink()), seen.troubles.first()) {
         (Some(action), _) => health(State::Degraded, &consequence, action, spare),

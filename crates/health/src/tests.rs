@@ -74,6 +74,14 @@ fn a_process_that_runs_is_never_to_be_started() {
 }
 
 #[test]
+fn a_known_problem_comes_before_members_that_only_their_peers_reach() {
+    let overdue =
+        Trouble { stops_writes: false, what: "A backup is overdue.".to_owned(), action: "Fix it.".to_owned() };
+    let seen = Observation { troubles: vec![overdue], ..one_group(&[Works, Hidden, Hidden], Some(true)) };
+    assert_eq!(judge(&seen).action, "Fix it.");
+}
+
+#[test]
 fn an_old_observation_is_not_the_present() {
     let old = Observation { age: Duration::from_secs(60), ..one_group(&[Works; 3], Some(true)) };
     assert_eq!(judge(&old).state, State::Unknown);
