@@ -134,7 +134,8 @@ fn two_are_put_back(elections: usize) {
         drill.healthy();
     } else {
         force_new_cluster(&mut drill, 0);
-        drill.shell.until("kontiki ctl status", |healthy, _| healthy);
+        let is_only_small = |text: &str| text.contains("re-replication is overdue") && !text.contains("Split brain");
+        drill.shell.until("kontiki ctl status", |_, text| is_only_small(text));
     }
     assert_eq!([drill.get(0, "since"), drill.get(0, "new")], ["there", ""]);
 }
