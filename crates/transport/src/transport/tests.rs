@@ -5,6 +5,7 @@
 use std::os::unix::net::UnixStream;
 
 use super::*;
+use crate::offers::Route;
 use crate::received::Received;
 use crate::stream::Stream;
 
@@ -39,7 +40,7 @@ fn is_closed(peer: &Peer) -> bool {
 /// A connection from this peer is open.
 fn hear(peer: &Peer) {
     let receive = |_| Task::new(&tokio::spawn(std::future::pending()));
-    peer.accept(&hello(1, peer.id.0, 1), Origin(None), receive).unwrap();
+    peer.accept(&hello(1, peer.id.0, 1), Origin(None), Route::Direct, receive).unwrap();
 }
 
 #[tokio::test]
