@@ -398,8 +398,8 @@ fn unreachable(
                         member.peer_urls.join(",")
                     ),
                     "start the member with --initial-cluster-state=existing, or remove it with `kontiki ctl member \
-                     remove`. If an earlier start was rejected, first move the leftover files out of the data \
-                     directory. If this member has in fact run before, the other members have lost their data: in \
+                     remove`. If its process is already running, its log says why it cannot join. If this member \
+                     has in fact run before, the other members have lost their data: in \
                      that case, start this member and do not delete anything",
                 )
                 .about(member.id),

@@ -46,8 +46,8 @@ pub struct DemoArgs {
     /// Number of members: 1, 3 or 5 [default: 3, or the number found in --data-dir]
     #[arg(long, value_parser = members)]
     members: Option<usize>,
-    /// Client port of the first member; the other members and the console use the following ports [default: 2379,
-    /// 22379, 32379, or any free ports]
+    /// Client port of the first member; the other members and the console use the following ports, but the peer ports
+    /// of a sharded demo are chosen freely [default: 2379, 22379, 32379, or any free ports]
     #[arg(long)]
     port: Option<u16>,
     /// Keep the data in this directory, so that a later demo can reuse it [default: a temporary directory, deleted on

@@ -22,22 +22,22 @@ pub struct Gauge {
 const OVERDUE: Gauge = Gauge {
     name: "kontiki_duty_overdue",
     labels: &["duty"],
-    help: "1 if a background duty has missed its deadline, otherwise 0. Absent for duties that are disabled.",
+    help: "1 if a background duty (label duty) has missed its deadline, otherwise 0. Absent if it is disabled.",
 };
 const LAST_PROGRESS: Gauge = Gauge {
     name: "kontiki_duty_last_progress_timestamp_seconds",
     labels: &["duty"],
-    help: "When a background duty last made progress, in Unix time. Absent until the process knows of any.",
+    help: "When a background duty (label duty) last made progress, in Unix time. Absent if that is not known.",
 };
 const DUE: Gauge = Gauge {
     name: "kontiki_duty_due_timestamp_seconds",
     labels: &["duty"],
-    help: "The deadline for the next progress of a background duty, in Unix time. Absent while the duty is idle.",
+    help: "When the next progress of a background duty (label duty) is due, in Unix time. Absent while it is idle.",
 };
 const EXPIRY: Gauge = Gauge {
     name: "kontiki_certificate_expiry_timestamp_seconds",
     labels: &["use", "file"],
-    help: "When a TLS certificate that is in use expires, in Unix time. The label use is the flag that names the file.",
+    help: "When a TLS certificate that is in use expires, in Unix time, by flag (label use) and path (label file).",
 };
 
 /// The families that [`write()`] writes.

@@ -94,7 +94,11 @@ pub async fn delete(cluster: &Cluster, name: &str, grace: Duration) -> Result<An
     };
     let until_ms = policy.end_of_grace_ms(deletion);
     let outlook = if !grace.is_zero() {
-        format!("You can recover it with `kontiki ranges keyspace undelete` until {}", show(until_ms))
+        format!(
+            "You can recover it with `kontiki ranges keyspace undelete {}` until {}",
+            kontiki_cli::doctor::words::shell(name),
+            show(until_ms)
+        )
     } else if timeout(EXPIRY_TIMEOUT, until_name_is_free(cluster, id)).await.is_ok() {
         "Its data is being removed".to_owned()
     } else {
