@@ -191,8 +191,10 @@ pub fn lost_majority(product: Product) {
     cluster.assert_has(0, "kept");
     for at in [1, 2] {
         product.add(&mut cluster, at);
-        cluster.until_whole();
+        cluster.until_serves(at);
     }
+    // With only two of its three members, a recovered cluster is still degraded.
+    cluster.until_whole();
     assert_counts(&mut cluster, 2, "kept");
 }
 
