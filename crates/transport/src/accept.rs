@@ -1,6 +1,7 @@
 //! Accepts connections from peers, checks who they are, and reads their frames.
 
 use std::io::ErrorKind;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,14 +13,16 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::codec::{self, Packet};
+use crate::connect::Dialer;
 use crate::error::FrameError;
 use crate::frame::Class;
 use crate::handshake::{Answer, HandshakeError, Opening};
 use crate::listener::{Address, Listening, Origin};
 use crate::offers::{HANDOVER, Route};
-use crate::options::Identity;
+use crate::options::{Identity, Options};
 use crate::peer::{Peer, Task};
 use crate::received::Received;
+use crate::reverse::Offerer;
 use crate::screening::Stranger;
 use crate::stream::Stream;
 use crate::transport::TransportState;
@@ -140,6 +143,33 @@ pub(crate) async fn welcome(
     });
     if let (Err(reason), Some(stream)) = (accepted, stream) {
         refuse(&shared, stream, address, reason, false).await;
+    }
+}
+
+impl Offerer for TransportState {
+    fn identity(&self) -> Identity {
+        self.identity
+    }
+
+    fn options(&self) -> &Options {
+        &self.options
+    }
+
+    fn dialer(&self) -> Dialer<'_> {
+        Dialer::new(self.connector.as_deref(), self.local_address())
+    }
+
+    fn listener_tls(&self) -> &[Option<Arc<Acceptor>>] {
+        &self.listener_tls
+    }
+
+    fn accept(
+        self: Arc<Self>,
+        tls: Option<Arc<Acceptor>>,
+        socket: PlainSocket,
+        origin: Origin,
+    ) -> Pin<Box<dyn Future<Output = ()> + Send>> {
+        Box::pin(welcome(self, tls, socket, origin, Route::Reverse))
     }
 }
 

@@ -7,6 +7,7 @@
 //! handshakes start over with the peer as the client. The peer therefore verifies this member's server certificate
 //! against the address that it meant to dial, and sends nothing to a process that would have failed a direct dial.
 
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,19 +17,43 @@ use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use crate::accept::welcome;
-use crate::connect::{Dialed, Dialer};
-use crate::dial::DialError;
+use crate::connect::{ConnectError, Dialed, Dialer};
 use crate::handshake::{self, HandshakeError};
 use crate::listener::Origin;
-use crate::offers::{EXPIRY, HANDOVER, RENEWAL, Route};
+use crate::offers::{EXPIRY, HANDOVER, RENEWAL};
+use crate::options::{Identity, Options};
 use crate::peer::Peer;
-use crate::transport::TransportState;
 
 /// How long a peer has to connect back before it is offered a socket.
 const GRACE: Duration = Duration::from_millis(300);
 /// The pause after a failed offer. Releases without reverse connections reject every offer.
 const RETRY: Duration = Duration::from_secs(1);
+
+/// What offering needs from this member's transport.
+pub(crate) trait Offerer: Send + Sync + 'static {
+    fn identity(&self) -> Identity;
+    fn options(&self) -> &Options;
+    fn dialer(&self) -> Dialer<'_>;
+    /// The TLS settings of each listener.
+    fn listener_tls(&self) -> &[Option<Arc<Acceptor>>];
+    /// Serves a socket that the peer has begun to use.
+    fn accept(
+        self: Arc<Self>,
+        tls: Option<Arc<Acceptor>>,
+        socket: PlainSocket,
+        origin: Origin,
+    ) -> Pin<Box<dyn Future<Output = ()> + Send>>;
+}
+
+#[derive(Debug, thiserror::Error)]
+enum OfferError {
+    #[error(transparent)]
+    Connect(#[from] ConnectError),
+    #[error(transparent)]
+    Handshake(#[from] HandshakeError),
+    #[error("no response within {0:?}")]
+    Timeout(Duration),
+}
 
 /// A socket that the peer has agreed to keep.
 struct Offered {
@@ -38,8 +63,8 @@ struct Offered {
 }
 
 /// Keeps a spare socket at the peer whenever the peer cannot reach this member. Runs until the peer is removed.
-pub(crate) async fn keep_offering(shared: Arc<TransportState>, peer: Arc<Peer>) {
-    let ping_interval = shared.options.ping_interval;
+pub(crate) async fn keep_offering(shared: Arc<dyn Offerer>, peer: Arc<Peer>) {
+    let ping_interval = shared.options().ping_interval;
     let is_needed = || peer.cannot_connect_back(ping_interval.saturating_mul(2));
     let mut standing_by = JoinSet::new();
     let mut last_address = None;
@@ -51,7 +76,7 @@ pub(crate) async fn keep_offering(shared: Arc<TransportState>, peer: Arc<Peer>) 
         sleep(GRACE).await;
         while is_needed() {
             while standing_by.try_join_next().is_some() {}
-            let Some(offered) = offer(&shared, &peer, &mut last_address).await else {
+            let Some(offered) = offer(&*shared, &peer, &mut last_address).await else {
                 sleep(RETRY).await;
                 continue;
             };
@@ -65,12 +90,12 @@ pub(crate) async fn keep_offering(shared: Arc<TransportState>, peer: Arc<Peer>) 
 }
 
 /// Tries the peer's addresses, beginning with the one that worked last.
-async fn offer(shared: &TransportState, peer: &Peer, last_address: &mut Option<String>) -> Option<Offered> {
-    let limit = shared.options.handshake_timeout;
+async fn offer(shared: &dyn Offerer, peer: &Peer, last_address: &mut Option<String>) -> Option<Offered> {
+    let limit = shared.options().handshake_timeout;
     let mut addresses = peer.addresses();
     addresses.sort_by_key(|address| Some(address) != last_address.as_ref());
     for address in addresses {
-        match timeout(limit, offer_at(shared, peer, &address)).await.unwrap_or(Err(DialError::Timeout(limit))) {
+        match timeout(limit, offer_at(shared, peer, &address)).await.unwrap_or(Err(OfferError::Timeout(limit))) {
             Ok(offered) => {
                 *last_address = Some(address);
                 return Some(offered);
@@ -81,20 +106,20 @@ async fn offer(shared: &TransportState, peer: &Peer, last_address: &mut Option<S
     None
 }
 
-async fn offer_at(shared: &TransportState, peer: &Peer, address: &str) -> Result<Offered, DialError> {
-    let dialer = Dialer::new(shared.connector.as_deref(), shared.local_address());
-    let mut tls = shared.listener_tls.iter().flatten().next().cloned();
-    let mut socket = match dialer.dial(address, shared.options.handshake_timeout).await? {
+async fn offer_at(shared: &dyn Offerer, peer: &Peer, address: &str) -> Result<Offered, OfferError> {
+    let dialer = shared.dialer();
+    let mut tls = shared.listener_tls().iter().flatten().next().cloned();
+    let mut socket = match dialer.dial(address, shared.options().handshake_timeout).await? {
         Dialed::Plain(mut socket) => {
-            handshake::offer(&mut socket, shared.identity, peer.id).await?;
+            handshake::offer(&mut socket, shared.identity(), peer.id).await?;
             // A member with both kinds of listeners accepts plaintext only from a peer that it dials in plaintext.
-            if shared.listener_tls.iter().any(Option::is_none) {
+            if shared.listener_tls().iter().any(Option::is_none) {
                 tls = None;
             }
             socket
         }
         Dialed::Tls(mut stream) => {
-            handshake::offer(&mut stream, shared.identity, peer.id).await?;
+            handshake::offer(&mut stream, shared.identity(), peer.id).await?;
             TlsSocket::from(*stream).into_plain()
         }
     };
@@ -104,7 +129,7 @@ async fn offer_at(shared: &TransportState, peer: &Peer, address: &str) -> Result
 }
 
 /// Waits until the peer uses the socket, and then treats the socket like any accepted connection.
-async fn stand_by(shared: Arc<TransportState>, offered: Offered, report_use: oneshot::Sender<()>) {
+async fn stand_by(shared: Arc<dyn Offerer>, offered: Offered, report_use: oneshot::Sender<()>) {
     let Offered { mut socket, tls } = offered;
     // This side waits longer than the peer, so that the peer never picks a socket that is just being closed.
     let Ok(Ok(HANDOVER)) = timeout(2 * EXPIRY, socket.read_u8()).await else { return };
@@ -116,5 +141,5 @@ async fn stand_by(shared: Arc<TransportState>, offered: Offered, report_use: one
         }
         PlainSocket::Unix(_) => Origin(None),
     };
-    welcome(shared, tls, socket, origin, Route::Reverse).await;
+    shared.accept(tls, socket, origin).await;
 }

@@ -75,7 +75,7 @@ async fn reverse_connections_work_with_mutual_tls() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_reverse_connection_needs_a_server_certificate_for_the_members_address() {
     let authority = Authority::new();
-    let (one, _hidden) = pair_with_tls(&authority, "127.0.0.9");
+    let (one, _hidden) = pair_with_tls(&authority, "other.example");
     let rejected = async {
         while !one.transport.ask_status(NodeId(2), LIMIT).await.unwrap_err().is_about_tls() {
             sleep(Duration::from_millis(20)).await;

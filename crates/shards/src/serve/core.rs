@@ -58,7 +58,7 @@ pub struct Core {
     /// The bytes and the quota of each keyspace that has one. Any lock may be held when this is taken.
     pub quotas: Mutex<BTreeMap<u32, (u64, u64)>>,
     /// No other lock may be taken while this one is held.
-    pub headroom: Mutex<crate::serve::headroom::Headroom>,
+    pub headroom: Mutex<crate::serve::headroom_accounts::Headroom>,
     /// While writers are slowed, the time on the clock from which the next one may go on.
     pub next_write: Mutex<Duration>,
     pub backups: Mutex<BTreeMap<u64, Captured>>,

@@ -14,6 +14,7 @@ mod destruction;
 mod discontinuities;
 mod disks;
 mod headroom;
+mod headroom_accounts;
 pub mod keyspaces;
 mod placement;
 mod prefetch;
