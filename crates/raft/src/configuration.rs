@@ -28,6 +28,7 @@ pub struct Configuration {
 
 /// Details about a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Attributes {
     /// The disk of the member, recorded when the member first answered. Messages from a replica with another disk do
     /// not count.
@@ -56,6 +57,7 @@ impl Default for Attributes {
 /// answered a leader, it may serve reads for that time, counted from when it asked, minus the possible difference
 /// between clocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Lease {
     /// The length of the promise in ticks, at least 3.
     pub ticks: u32,
@@ -76,6 +78,7 @@ impl Lease {
 
 /// A single change of the membership. Several of them can be made in one step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum MemberChange {
     /// Adds a new member that votes from the start. It may not have any entries yet, and must not lose its disk until
     /// that is recorded. Adding it as a learner first avoids both problems.
@@ -101,6 +104,7 @@ pub enum MemberChange {
 
 /// Why a change of the membership was refused. Nothing has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum ChangeRefusal {
     /// This replica is not the leader. Contains the leader, if it is known.
     NotLeader(Option<NodeId>),
@@ -173,6 +177,7 @@ impl Error for ChangeRefusal {}
 
 /// Why a replica is not a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Exclusion {
     /// The committed configuration at this index does not contain it.
     Removed {
@@ -210,6 +215,8 @@ impl fmt::Display for Exclusion {
         }
     }
 }
+
+impl Error for Exclusion {}
 
 impl Configuration {
     /// A configuration with these voters and without anything else.
@@ -292,6 +299,9 @@ impl Configuration {
     ///
     /// # Errors
     /// If a change is not possible, or if all changes together change nothing.
+    ///
+    /// # Panics
+    /// If this configuration is joint. May also panic if it is not [well formed](Self::is_well_formed).
     pub fn changed(&self, changes: &[MemberChange]) -> Result<Configuration, ChangeRefusal> {
         assert!(!self.is_joint(), "a joint configuration must be finished before the next change");
         let mut next = self.clone();

@@ -12,6 +12,10 @@ use crate::types::{Index, NodeId, Ticket};
 impl Node {
     /// Handles one input and appends the resulting effects to `effects`. The driver must carry them out in order before
     /// it calls `step` again.
+    ///
+    /// # Panics
+    /// If a [Raft invariant](crate#checks) is violated, or if the driver reports something impossible, such as applying
+    /// an uncommitted entry. Malformed messages are ignored.
     pub fn step(&mut self, input: Input, effects: &mut Vec<Effect>) {
         self.stepped(effects, |node, effects| node.on_input(input, effects));
     }
@@ -53,6 +57,9 @@ impl Node {
     /// Ends a turn: sends and commits what its steps have made possible.
     ///
     /// The driver must have carried out the effects of all steps so far, so that `sizes` knows every entry of the log.
+    ///
+    /// # Panics
+    /// If a [Raft invariant](crate#checks) is violated.
     pub fn flush(&mut self, sizes: &dyn EntrySizes, effects: &mut Vec<Effect>) {
         let (before, first_effect) = (self.leadership(), effects.len());
         match &self.role {

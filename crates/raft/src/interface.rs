@@ -1,5 +1,7 @@
 //! What a driver gives to a replica ([`Input`]), and what it has to do for it ([`Effect`]).
 
+use std::error::Error;
+use std::fmt;
 use std::sync::Arc;
 
 use crate::configuration::{ChangeRefusal, Configuration, Exclusion, MemberChange};
@@ -154,6 +156,7 @@ pub enum Content {
 
 /// Why a proposal was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Refusal {
     /// This replica is not the leader. Contains the leader, if it is known.
     NotLeader(Option<NodeId>),
@@ -163,8 +166,22 @@ pub enum Refusal {
     TooMuchUncommitted,
 }
 
+impl fmt::Display for Refusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Refusal::NotLeader(None) => write!(f, "this member is not the leader, and no leader is known; retry later"),
+            Refusal::NotLeader(Some(leader)) => write!(f, "this member is not the leader; retry on {leader}"),
+            Refusal::Transferring => write!(f, "a leadership transfer is in progress; retry on the new leader"),
+            Refusal::TooMuchUncommitted => write!(f, "the leader has too much uncommitted data; retry later"),
+        }
+    }
+}
+
+impl Error for Refusal {}
+
 /// What a replica knows about the leadership of its group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Leadership {
     /// The current term of this replica.
     pub term: Term,
@@ -176,6 +193,7 @@ pub struct Leadership {
 
 /// The roles of Figure 3.3, and the pre-candidate of §9.6.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum RoleKind {
     /// Follows a leader, or waits for one.
     Follower,
@@ -195,7 +213,7 @@ pub trait EntrySizes {
 }
 
 /// Everything that a replica needs to start.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Start {
     /// The identity of this replica.
     pub id: NodeId,

@@ -172,6 +172,13 @@
 //! assert!(nodes.iter().all(|node| node.applied() == Index(3)));
 //! ```
 //!
+//! # Cargo features
+//!
+//! The `serde` feature, which is off by default, implements `Serialize` and `Deserialize` for the data that a driver
+//! stores or sends, such as [`HardState`], [`Configuration`], [`SnapshotMeta`] and [`Message`]. IDs, terms and indexes
+//! are serialized as numbers. Deserializing a configuration fails unless it is empty or
+//! [well formed](Configuration::is_well_formed). The rest of a message is validated by the node that receives it.
+//!
 //! # Where to start reading
 //!
 //! 1. `dispatch.rs`: what each role does with each input and each message.
@@ -187,12 +194,18 @@
 
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]
+#![warn(missing_debug_implementations, unnameable_types)]
+#![warn(clippy::missing_errors_doc, clippy::missing_panics_doc)]
+#![cfg_attr(docsrs, feature(doc_cfg))]
 
 // What a replica takes and returns.
 mod configuration;
 mod decision;
+mod id_conversions;
 mod interface;
 mod message;
+#[cfg(feature = "serde")]
+mod serialization;
 mod status;
 mod types;
 
@@ -237,6 +250,7 @@ mod short_queue;
 
 pub use configuration::{Attributes, ChangeRefusal, Configuration, Exclusion, Lease, MemberChange};
 pub use decision::{Decision, Ignored, Quiet, StepDown, VoteRefusal};
+pub use id_conversions::ParseIdError;
 pub use interface::*;
 pub use message::*;
 pub use node::Node;

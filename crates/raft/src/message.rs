@@ -9,6 +9,7 @@ use crate::types::{Incarnation, Index, LogPosition, ReadId, Term, TermRuns};
 
 /// A message between two replicas of a group. The transport adds the sender, the receiver and the group.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Message {
     /// The sender's current term. For a pre-vote, this is the term that the sender would enter.
     pub term: Term,
@@ -75,6 +76,7 @@ impl Entries {
 
 /// The kinds of messages.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Body {
     /// Asks for a vote (§3.4) or for a pre-vote (§9.6).
     RequestVote(RequestVote),
@@ -119,6 +121,7 @@ pub enum Body {
 
 /// Asks for a vote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct RequestVote {
     /// The last entry in the candidate's log.
     pub last: LogPosition,
@@ -131,6 +134,7 @@ pub struct RequestVote {
 
 /// Answers a request for a vote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct RequestVoteReply {
     /// Whether the vote is granted.
     pub granted: bool,
@@ -143,6 +147,7 @@ pub struct RequestVoteReply {
 
 /// Asks for missing entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Pull {
     /// The last entry in the sender's log. Only a newer log can help.
     pub last: LogPosition,
@@ -152,6 +157,7 @@ pub struct Pull {
 
 /// Consecutive entries of a log, described by their terms. Their bytes are sent together with the message.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Entries {
     /// The entry before the first one.
     pub prev: LogPosition,
@@ -200,6 +206,7 @@ impl IntoIterator for Configurations {
 
 /// Sends entries to a follower.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct AppendEntries {
     /// The entries.
     pub entries: Entries,
@@ -212,6 +219,7 @@ pub struct AppendEntries {
 
 /// Accepts entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct AppendAccepted {
     /// Everything up to this index is durable, and verified by a message of this leader.
     pub matched: Index,
@@ -221,6 +229,7 @@ pub struct AppendAccepted {
 
 /// Refuses entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct AppendRejected {
     /// `prev.index` of the request, so that the leader can recognize late refusals, or [`AppendRejected::FORGOTTEN`].
     pub rejected: Index,
@@ -239,6 +248,7 @@ impl AppendRejected {
 
 /// Shows that the leader is alive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Heartbeat {
     /// The number of the round. It grows during a leadership, and no number is used twice (bug R03).
     pub round: u64,
@@ -250,6 +260,7 @@ pub struct Heartbeat {
 
 /// Acknowledges the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct HeartbeatReply {
     /// The round of the heartbeat.
     pub round: u64,
@@ -262,6 +273,7 @@ pub struct HeartbeatReply {
 
 /// What a snapshot contains: all entries up to `position`, and the configuration at that point.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct SnapshotMeta {
     /// The last entry in the snapshot.
     pub position: LogPosition,

@@ -1,5 +1,6 @@
 //! The state of a replica for people and metrics. If there is no leader, or if entries are not committed, it says why.
 
+use std::error::Error;
 use std::fmt;
 use std::sync::Arc;
 
@@ -14,7 +15,7 @@ use crate::role::Role;
 use crate::types::{Incarnation, Index, NodeId};
 
 /// A copy of what a replica knows.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Status {
     /// The identity of this replica.
     pub id: NodeId,
@@ -49,7 +50,7 @@ pub struct Status {
 }
 
 /// What a leader knows about another member.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct PeerStatus {
     /// The identity of the member.
     pub id: NodeId,
@@ -345,6 +346,8 @@ impl fmt::Display for NoLeader {
     }
 }
 
+impl Error for NoLeader {}
+
 impl fmt::Display for NotCommitted {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -354,3 +357,5 @@ impl fmt::Display for NotCommitted {
         }
     }
 }
+
+impl Error for NotCommitted {}

@@ -6,14 +6,17 @@ use std::ops::Deref;
 /// The number of a Raft term. Every election begins a new one (dissertation §3.3). Zero is the time before the first
 /// election.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(transparent))]
 pub struct Term(pub u64);
 
 /// The position of an entry in the log of a group. The first entry has index 1; zero means the position before it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(transparent))]
 pub struct Index(pub u64);
 
 /// The identity of a member within its cluster. In a running cluster it is never zero.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(transparent))]
 pub struct NodeId(pub u64);
 
 /// Identifies the disk of a member: a random number that is drawn when the data directory is created, and kept in it
@@ -22,23 +25,28 @@ pub struct NodeId(pub u64);
 /// If a member loses its disk, it gets a new incarnation. It has forgotten its votes and acknowledgements, so it can no
 /// longer count as the member that gave them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(transparent))]
 pub struct Incarnation(pub u64);
 
 /// The identity of a replicated log. A process can have replicas of many groups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(transparent))]
 pub struct GroupId(pub u64);
 
 /// Identifies a batch of linearizable reads. The driver must never use a number twice, not even after a restart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(transparent))]
 pub struct ReadId(pub u64);
 
 /// Identifies a write to disk. Tickets grow, and when one write is durable, so are all earlier ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(transparent))]
 pub struct Ticket(pub u64);
 
 /// The term and index of an entry. Positions are ordered as §3.6.1 of the dissertation compares logs: a log is at least
 /// as up-to-date as another one if its last position is not smaller.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct LogPosition {
     /// The term of the leader that created the entry.
     pub term: Term,
@@ -68,6 +76,7 @@ impl LogPosition {
 /// The state that must survive a crash, apart from the log ("persistent state" in Figure 3.1 of the dissertation). It
 /// is written as one record.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct HardState {
     /// The latest term that this replica has seen.
     pub term: Term,
@@ -77,6 +86,7 @@ pub struct HardState {
 
 /// Consecutive entries with the same term. A run ends where the next one begins, or at the end of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct TermRun {
     /// The term of all entries in the run.
     pub term: Term,
@@ -162,6 +172,12 @@ impl FromIterator<TermRun> for TermRuns {
         let mut all = TermRuns::None;
         runs.into_iter().for_each(|run| all.push(run));
         all
+    }
+}
+
+impl Extend<TermRun> for TermRuns {
+    fn extend<I: IntoIterator<Item = TermRun>>(&mut self, runs: I) {
+        runs.into_iter().for_each(|run| self.push(run));
     }
 }
 
