@@ -48,6 +48,9 @@ use crate::table::GroupSlot;
 
 /// If a group's oldest entry is more than this many segments back, the group must make a checkpoint.
 const PINNED_SEGMENTS_MAX: u64 = 4;
+/// The entries of halted replicas move to new segments only if the log is this many times larger than they are.
+/// Otherwise, moving them would fill as many segments as it frees, and never end.
+const HALTED_SHARE: u64 = 4;
 
 /// Limit for the groups that release old segments at the same time.
 const RELEASED_MAX: usize = 1_000;
@@ -75,6 +78,7 @@ pub struct Engine<S: StateMachine> {
     backlog: VecDeque<Event<S>>,
     /// Groups that keep the oldest segment of the log, and the tick at which they were found.
     pinning: VecDeque<GroupId>,
+    pinned_segments_max: u64,
     pinning_found: u32,
     /// True if a write of the log has begun since then.
     has_written: bool,
@@ -129,6 +133,7 @@ impl<S: StateMachine> Engine<S> {
             touched: Vec::new(),
             backlog: VecDeque::new(),
             pinning: VecDeque::new(),
+            pinned_segments_max: PINNED_SEGMENTS_MAX,
             pinning_found: 0,
             has_written: true,
             last_tick: now,
@@ -342,9 +347,22 @@ impl<S: StateMachine> Engine<S> {
         Ok(())
     }
 
+    /// Lets the log keep this many segments before the current one. A group that has entries in an older segment must
+    /// write a checkpoint and compact its log. The default, and the minimum, is four.
+    pub fn keep_segments(&mut self, count: u64) {
+        self.pinned_segments_max = count.max(PINNED_SEGMENTS_MAX);
+    }
+
+    /// The size of the entries of all halted replicas.
+    fn halted_bytes(&self) -> u64 {
+        let log = &self.shared.log;
+        let halted = self.repairs.iter().filter(|(id, repair)| repair.is_halted() && log.first(**id) <= log.last(**id));
+        halted.map(|(id, _)| log.fit(*id, log.first(*id), log.last(*id), u64::MAX).1).sum()
+    }
+
     /// Frees old segments of the log that groups keep.
     fn release_segments(&mut self) -> Result<(), EngineError> {
-        if self.shared.log.segments_behind() <= PINNED_SEGMENTS_MAX {
+        if self.shared.log.segments_behind() <= self.pinned_segments_max {
             self.pinning = VecDeque::new();
             return Ok(());
         }
@@ -357,6 +375,13 @@ impl<S: StateMachine> Engine<S> {
         }
         for _ in 0..RELEASED_MAX {
             let Some(id) = self.pinning.pop_front() else { break };
+            // A halted replica writes no checkpoint, and the other groups would fill the disk behind its entries.
+            if self.repairs.get(&id).is_some_and(Repair::is_halted) {
+                if self.shared.log.disk_bytes() / HALTED_SHARE > self.halted_bytes() {
+                    self.shared.log.move_forward(id);
+                }
+                break;
+            }
             let Some(place) = self.groups.place(id) else { continue };
             if self.call_at(place, Group::release_segments)? == Some(Release::ByCheckpoint) {
                 self.touch(place); // the turn begins the checkpoint, even if the group is quiesced

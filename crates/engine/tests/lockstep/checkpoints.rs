@@ -138,3 +138,25 @@ fn a_checkpoint_without_its_log_is_refused() {
     let started = rig.start(1, disk, false, |_| ());
     assert!(matches!(started, Err(EngineError::LogLost { group: 1, checkpoint }) if checkpoint == applied));
 }
+
+#[test]
+fn a_halted_group_keeps_its_entries_but_no_old_segments() {
+    let mut rig = Rig::with_segments(1, 16 << 10, |_| ());
+    let halted = GroupId(2);
+    rig.add_group(2);
+    rig.post(1, Event::Propose { group: halted, payload: payload(7, 3_000) });
+    rig.pass(ms(2_000));
+    let entries = |rig: &Rig| {
+        let log = rig.engine(1).log();
+        log.entries(halted, log.first(halted), log.last(halted), u64::MAX).unwrap()
+    };
+    let before = entries(&rig);
+    assert!(before.iter().any(|entry| entry.payload.len() >= 3_000));
+    rig.member(1).engine.orders().halt(halted);
+    for _ in 0..200 {
+        rig.propose(1, [payload(1, 4_000)]);
+        rig.pass(TICK);
+        assert!(rig.engine(1).log().segments_behind() <= 8);
+    }
+    assert_eq!(entries(&rig), before);
+}

@@ -78,6 +78,22 @@ impl Log {
         true
     }
 
+    /// Stages some of a group's entries from the oldest segment again, so that the group eventually releases that
+    /// segment. This is for a group that cannot write a checkpoint. Does nothing while the disk is full.
+    pub fn move_forward(&mut self, group: GroupId) {
+        let Some(second) = self.shared.segments.iter().nth(1) else { return };
+        let Some(log) = self.groups.get(&group) else { return };
+        if self.is_full() {
+            return;
+        }
+        let oldest = log.extents().iter().filter(|extent| extent.sequence < second.header.first_sequence);
+        let spans: Vec<Gap> = oldest.map(Extent::span).collect();
+        let mut bytes_left = RELOCATED_BYTES;
+        for span in spans {
+            self.relocate(group, span, &mut bytes_left);
+        }
+    }
+
     /// The last such batch that can be removed: no entry depends on it or on an earlier one.
     fn last_unknown(&mut self) -> Option<u64> {
         self.unknown = self.unknown.split_off(&self.shared.segments.first_sequence());
