@@ -262,6 +262,11 @@ pub trait StateMachine: Send + 'static {
     /// True if every member can apply this command. Called for commands that another member forwards.
     fn accepts(&self, command: &Bytes) -> bool;
 
+    /// This leader is about to append these proposals, and may complete them, for example with its time. The first
+    /// [`REFUSED_HEAD_BYTES`](kontiki_transport::REFUSED_HEAD_BYTES) of each payload identify it, and must not change.
+    /// A proposal that is not appended now may be stamped again, here or by another leader.
+    fn stamp(&mut self, _payloads: &mut [Bytes]) {}
+
     /// True if a command makes the store larger. Such commands are refused while a disk is full.
     fn takes_space(&self, _command: &Bytes) -> bool {
         false

@@ -74,11 +74,7 @@ impl<S: StateMachine> Engine<S> {
         machine: S,
     ) -> Result<(), EngineError> {
         let GroupStart { group, configuration, incarnation, seed, force_new_cluster } = start;
-        assert!(
-            self.groups.place(group).is_none() && !self.repairs.contains_key(&group),
-            "group {group} was already added"
-        );
-        assert!(!self.was_removed(group), "group {group} was removed");
+        self.assert_is_new(group);
         if force_new_cluster {
             self.forget_lineage(group);
         }
@@ -109,6 +105,29 @@ impl<S: StateMachine> Engine<S> {
             self.with(group, |group, shared| group.input(shared, Input::ForceNewCluster))?;
         }
         Ok(())
+    }
+
+    /// Adds a replica whose state machine could not be opened, as if it had been [halted](crate::Orders::halt). Its log
+    /// stays as it is, and [`GroupStart::force_new_cluster`] has no effect.
+    ///
+    /// # Panics
+    /// If the group was already added, or [was removed](Engine::was_removed).
+    pub fn add_halted_group(&mut self, start: GroupStart, machine: S) {
+        let GroupStart { group, configuration, incarnation, seed, .. } = start;
+        self.assert_is_new(group);
+        let newest = self.newest_configuration(group).unwrap_or_else(|| Arc::clone(&configuration));
+        let origin = Origin { configuration: Arc::clone(&configuration), incarnation, seed };
+        let mut repair = Repair::new(Replica::new(group, origin, machine), newest, configuration, false, &self.shared);
+        repair.halt();
+        self.repairs.insert(group, repair);
+    }
+
+    fn assert_is_new(&self, group: GroupId) {
+        assert!(
+            self.groups.place(group).is_none() && !self.repairs.contains_key(&group),
+            "group {group} was already added"
+        );
+        assert!(!self.was_removed(group), "group {group} was removed");
     }
 
     /// Makes the log fit the checkpoint. A crash after a snapshot was installed, but before the log was reset, leaves a

@@ -46,6 +46,11 @@ impl Proposals {
         &self.payloads
     }
 
+    /// The payloads in order, for the leader to stamp.
+    pub fn payloads_mut(&mut self) -> &mut [Bytes] {
+        &mut self.payloads
+    }
+
     /// Length of all payloads.
     #[must_use]
     pub fn bytes(&self) -> u64 {
