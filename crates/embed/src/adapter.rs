@@ -27,9 +27,9 @@ use crate::adapter::reading::{Parts, Saved, check_part};
 use crate::adapter::receiving::Receiving;
 use crate::adapter::running::submit;
 use crate::batch::{BatchMachine, Failure};
+use crate::call_error::CallError;
 use crate::conflict::Conflict;
 use crate::entry::{self, Request};
-use crate::error::Error;
 use crate::reads::Reads;
 use crate::remote::{Answer, Question};
 use crate::replica::Replica;
@@ -384,8 +384,8 @@ impl<M: BatchMachine> EngineMachine for Adapter<M> {
 
     fn refused(&mut self, payload: Bytes, why: NotTaken) {
         let error = match why {
-            NotTaken::TooMuch => Error::Overloaded,
-            NotTaken::NoSpace => Error::Rejected { reason: "the leader's disk is full".to_owned() },
+            NotTaken::TooMuch => CallError::Overloaded,
+            NotTaken::NoSpace => CallError::LeaderDiskFull,
         };
         // The first byte is the engine's tag.
         let proposer = payload.get(1..).and_then(entry::proposer);
@@ -428,7 +428,7 @@ impl<M: BatchMachine> EngineMachine for Adapter<M> {
     fn answered(&mut self, id: u64, body: Option<Bytes>) {
         match body.as_deref().and_then(Answer::decode) {
             Some(Answer::Compared(leader, comparison)) => self.replica.compared(leader, comparison),
-            Some(_) | None => self.common.proposals.answer([(id, body.ok_or(Error::Unavailable))]),
+            Some(_) | None => self.common.proposals.answer([(id, body.ok_or(CallError::Unavailable))]),
         }
     }
 

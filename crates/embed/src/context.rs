@@ -14,7 +14,7 @@ use crate::adapter::Adapter;
 use crate::adapter::common::{Common, Signal};
 use crate::addresses::Introductions;
 use crate::batch::BatchMachine;
-use crate::error::Error;
+use crate::call_error::CallError;
 use crate::remote::{Answer, Change, endangers};
 use crate::settings::Settings;
 
@@ -101,10 +101,13 @@ impl<M: BatchMachine> NodeContext<M> {
     }
 
     /// Runs work that may block or runs the program's code, on the threads for state machines.
-    pub async fn on_worker<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T, Error> {
+    pub async fn on_worker<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, CallError> {
         let (sender, result) = oneshot::channel();
         self.common.machines.workers.run(Box::new(move || drop(sender.send(work()))));
-        result.await.map_err(|_| Error::Stopped)
+        result.await.map_err(|_| CallError::Stopped)
     }
 
     pub async fn pause(&self, time: Duration) {
@@ -112,19 +115,23 @@ impl<M: BatchMachine> NodeContext<M> {
     }
 
     /// Sends a request of `bytes` bytes, and waits for its result. `send` gets the token of the caller.
-    pub async fn call(&self, bytes: usize, send: impl FnOnce(u64) -> Result<(), Error>) -> Result<Bytes, Error> {
+    pub async fn call(
+        &self,
+        bytes: usize,
+        send: impl FnOnce(u64) -> Result<(), CallError>,
+    ) -> Result<Bytes, CallError> {
         let deadline = self.deadline();
         // The caller waits before it sends, because the result can come before `send` returns.
         let mut expected = self.common.proposals.expect(bytes)?;
         send(expected.token())?;
-        self.until(deadline, expected.result()).await.flatten().unwrap_or(Err(Error::Unknown))
+        self.until(deadline, expected.result()).await.flatten().unwrap_or(Err(CallError::Unknown))
     }
 
     /// Gives an event to the engine.
-    pub fn post(&self, event: Event<Adapter<M>>) -> Result<(), Error> {
+    pub fn post(&self, event: Event<Adapter<M>>) -> Result<(), CallError> {
         let taken =
             if self.common.proposals.is_busy() { self.inbox.post(event) } else { self.inbox.post_and_turn(event) };
-        if taken { Ok(()) } else { Err(Error::Stopped) }
+        if taken { Ok(()) } else { Err(CallError::Stopped) }
     }
 
     /// When a call that begins now must end.

@@ -92,7 +92,7 @@ pub enum Error {
     },
 }
 
-fn ask(leader: Option<NodeId>) -> String {
+pub(crate) fn ask(leader: Option<NodeId>) -> String {
     leader.map_or_else(
         || "no leader is known, so try again later".to_owned(),
         |leader| format!("send the request to {leader}"),

@@ -1,22 +1,21 @@
-//! The handle of a group, with its commands and reads. Other files add sessions, changes of members, watches and exports to it.
+//! The byte-level handle of a group.
 
 use std::fmt;
-use std::sync::{Arc, OnceLock};
+use std::path::Path;
+use std::sync::Arc;
 
-use bytes::{Buf, Bytes};
-use kontiki_engine::Event;
-use kontiki_raft::{Exclusion, GroupId, Index};
+use bytes::Bytes;
+use kontiki_raft::{GroupId, Index, NodeId};
 
-use crate::adapter::running::submit_at_once;
 use crate::batch::BatchMachine;
+use crate::calls::Caller;
+use crate::calls::report::Report;
 use crate::conflict::Conflict;
 use crate::context::NodeContext;
-use crate::entry::{self, COMMAND_BYTES_MAX, Proposer, Request};
 use crate::error::Error;
-use crate::reads;
-use crate::replica::{Members, Replica, Status};
-use crate::task_queue::Task;
-use crate::waiting::lock;
+use crate::replica::{Members, Status};
+use crate::session::Session;
+use crate::sessions::SessionId;
 
 /// A handle to one replicated state machine. It is cheap to clone, and can be used by any number of tasks.
 ///
@@ -27,35 +26,30 @@ use crate::waiting::lock;
 /// flight may still take effect. If this node is still creating the group, a call first waits for that to finish, for
 /// up to the same timeout.
 pub struct Group<M: BatchMachine> {
-    pub(crate) context: Arc<NodeContext<M>>,
-    id: GroupId,
-    /// True if changes of the members are passed on to the leader.
-    pub(crate) asks_leader: bool,
-    /// Looked up at the first call for which the node has the group.
-    replica: OnceLock<Arc<Replica<M>>>,
+    pub(crate) caller: Caller<M>,
 }
 
 impl<M: BatchMachine> Clone for Group<M> {
     fn clone(&self) -> Group<M> {
-        Group { context: Arc::clone(&self.context), replica: self.replica.clone(), ..*self }
+        Group { caller: self.caller.clone() }
     }
 }
 
 impl<M: BatchMachine> fmt::Debug for Group<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Group").field("id", &self.id).finish_non_exhaustive()
+        self.caller.fmt(f)
     }
 }
 
 impl<M: BatchMachine> Group<M> {
     pub(crate) fn new(context: Arc<NodeContext<M>>, id: GroupId) -> Group<M> {
-        Group { context, id, asks_leader: false, replica: OnceLock::new() }
+        Group { caller: Caller::new(context, id) }
     }
 
     /// The group's ID.
     #[must_use]
     pub fn id(&self) -> GroupId {
-        self.id
+        self.caller.id()
     }
 
     /// Executes a command on all members, and returns the result of [`StateMachine::apply`](crate::StateMachine::apply) on this one.
@@ -67,7 +61,7 @@ impl<M: BatchMachine> Group<M> {
     /// After [`Error::Unknown`], the command may still take effect. After any other error, it has no effect. A
     /// [`Session`](crate::Session) resolves unknown outcomes automatically.
     pub async fn propose(&self, command: impl AsRef<[u8]>) -> Result<Bytes, Error> {
-        self.execute(Request::Apply(command.as_ref())).await
+        Ok(self.caller.propose(command).await?)
     }
 
     /// Moves part of the state into a new group with the same members, and returns the new group.
@@ -80,42 +74,13 @@ impl<M: BatchMachine> Group<M> {
     /// [`Error::Rejected`] if the state machine rejects the split. After [`Error::Unknown`], the split may still take
     /// effect; read the state to find out whether it did.
     pub async fn split(&self, argument: impl AsRef<[u8]>) -> Result<Group<M>, Error> {
-        let new = GroupId((self.context.common.entropy.draw() | 1 << 63).min(u64::MAX - 1));
-        self.execute(Request::Split(new, argument.as_ref())).await?;
-        Ok(self.sibling(new))
+        Ok(Group { caller: self.caller.split(argument).await? })
     }
 
     /// Returns a handle to another group on the same node, like [`Node::group`](crate::Node::group).
     #[must_use]
     pub fn sibling(&self, id: GroupId) -> Group<M> {
-        Group::new(Arc::clone(&self.context), id)
-    }
-
-    async fn execute(&self, request: Request<'_>) -> Result<Bytes, Error> {
-        self.until_created().await;
-        self.admit(request)?;
-        let propose = |token| self.post(token, request);
-        self.context.call(request.bytes().len(), propose).await
-    }
-
-    /// Checks that this member can take a request now.
-    pub(crate) fn admit(&self, request: Request<'_>) -> Result<(), Error> {
-        let (context, replica, bytes) = (&*self.context, self.member_replica()?, request.bytes().len());
-        if bytes > COMMAND_BYTES_MAX {
-            let reason = format!("the command is too large: {bytes} bytes, and the limit is {COMMAND_BYTES_MAX}");
-            return Err(Error::Rejected { reason });
-        }
-        // Such a caller would give up before its result, and send the next command. So the log would grow without end.
-        let Status { applied, committed, .. } = replica.status();
-        let is_late = || {
-            lock(&replica.task_queue).delay(applied, committed, context.clock.now()) > context.settings.request_timeout
-        };
-        if committed > applied && is_late() { Err(Error::Overloaded) } else { Ok(()) }
-    }
-
-    pub(crate) fn post(&self, token: u64, request: Request<'_>) -> Result<(), Error> {
-        let payload = entry::encode(Proposer { member: self.context.common.member, token }, request);
-        self.context.post(Event::Propose { group: self.id, payload })
+        Group { caller: self.caller.sibling(id) }
     }
 
     /// Performs a linearizable read of the state machine, and returns the result of `read`. The state contains
@@ -128,12 +93,7 @@ impl<M: BatchMachine> Group<M> {
     /// [`Error::Unavailable`] if no quorum confirms in time that the state is current, or if this member is too far
     /// behind to apply the confirmed commands in time. [`Error::Rejected`] if `read` panics.
     pub async fn read<T: Send + 'static>(&self, read: impl FnOnce(&M) -> T + Send + 'static) -> Result<T, Error> {
-        self.until_created().await;
-        let (context, replica) = (&*self.context, self.readable_replica()?);
-        let deadline = context.deadline();
-        let mut asked = replica.reads.add(read)?;
-        context.post(Event::Read(self.id))?;
-        self.read_result(context.until(deadline, asked.result()).await)
+        Ok(self.caller.read(read).await?)
     }
 
     /// Performs a long-running read that blocks neither commands nor other reads. `view` runs like the function passed
@@ -147,8 +107,7 @@ impl<M: BatchMachine> Group<M> {
         view: impl FnOnce(&M) -> V + Send + 'static,
         read: impl FnOnce(V) -> T + Send + 'static,
     ) -> Result<T, Error> {
-        let view = self.read(view).await?;
-        self.context.on_worker(move || reads::guarded(|| read(view))).await?
+        Ok(self.caller.read_apart(view, read).await?)
     }
 
     /// Reads the local replica without contacting other members. This works without a quorum, but the data **may be
@@ -158,31 +117,7 @@ impl<M: BatchMachine> Group<M> {
     /// # Errors
     /// [`Error::Unavailable`] while the replica is being repaired.
     pub async fn read_local<T: Send + 'static>(&self, read: impl FnOnce(&M) -> T + Send + 'static) -> Result<T, Error> {
-        self.until_created().await;
-        let (context, replica) = (&*self.context, self.readable_replica()?);
-        if context.has_stopped() {
-            return Err(Error::Stopped);
-        }
-        if replica.status().repairing {
-            return Err(Error::Unavailable);
-        }
-        let (reads, result) = reads::alone(read);
-        submit_at_once(&context.common, replica, Task::Read(reads));
-        self.read_result(context.until(context.deadline(), result).await.map(Result::ok))
-    }
-
-    fn readable_replica(&self) -> Result<&Arc<Replica<M>>, Error> {
-        let replica = self.member_replica()?;
-        if lock(&replica.task_queue).has_too_many_reads() { Err(Error::Overloaded) } else { Ok(replica) }
-    }
-
-    /// The outer `None` means that time is up, and the inner one that the read was dropped.
-    fn read_result<T>(&self, result: Option<Option<Result<T, Error>>>) -> Result<T, Error> {
-        match result {
-            Some(Some(result)) => result,
-            Some(None) => self.member_replica().and(Err(Error::Stopped)),
-            None => self.member_replica().and(Err(Error::Unavailable)),
-        }
+        Ok(self.caller.read_local(read).await?)
     }
 
     /// Returns this member's view of the group. No other member is contacted, so the result may be stale.
@@ -190,7 +125,7 @@ impl<M: BatchMachine> Group<M> {
     /// # Errors
     /// If this node does not have the group.
     pub fn status(&self) -> Result<Status, Error> {
-        self.replica().map(|replica| replica.status())
+        Ok(self.caller.status()?)
     }
 
     /// Returns the members that have diverged from this member (split brain), if there are any.
@@ -198,7 +133,7 @@ impl<M: BatchMachine> Group<M> {
     /// # Errors
     /// If this node does not have the group.
     pub fn conflict(&self) -> Result<Option<Conflict>, Error> {
-        self.replica().map(|replica| replica.conflict())
+        Ok(self.caller.conflict()?)
     }
 
     /// Returns the group's membership as known to this member. No other member is contacted, so the result may be
@@ -207,7 +142,7 @@ impl<M: BatchMachine> Group<M> {
     /// # Errors
     /// If this node does not have the group.
     pub fn members(&self) -> Result<Members, Error> {
-        self.replica().map(|replica| replica.members())
+        Ok(self.caller.members()?)
     }
 
     /// Writes a checkpoint on this member now, so that its next startup is faster. Returns the index of the last entry
@@ -216,50 +151,169 @@ impl<M: BatchMachine> Group<M> {
     /// # Errors
     /// [`Error::Rejected`] if the disk is full. After [`Error::Unknown`] the checkpoint is still being written.
     pub async fn checkpoint(&self) -> Result<Index, Error> {
-        self.until_created().await;
-        let (context, replica) = (&*self.context, self.member_replica()?);
-        let ask = |token| {
-            replica.ask_for_checkpoint(token);
-            context.post(Event::Read(self.id))
-        };
-        context.call(0, ask).await.map(|mut index| Index(index.get_u64_le()))
+        Ok(self.caller.checkpoint().await?)
     }
 
-    /// Waits while this node creates the group. The state of a parent shows a split before the new group is on the disk.
-    pub(crate) async fn until_created(&self) {
-        if self.replica().is_err() && !self.context.has_stopped() {
-            // In a box, because every call would otherwise carry this rare future.
-            let released = self.context.common.replicas.until_released(self.id);
-            Box::pin(self.context.until(self.context.deadline(), released)).await;
-        }
+    /// Opens a session, whose commands are executed exactly once (Raft dissertation §6.3). All members must run a
+    /// version of this crate that supports sessions; an older version stops when it encounters a session entry.
+    ///
+    /// # Errors
+    /// [`Error::Unavailable`] if there is no result in time. It is safe to retry.
+    pub async fn open_session(&self) -> Result<Session<M>, Error> {
+        Ok(Session::new(self.caller.clone(), self.caller.open_session().await?))
     }
 
-    pub(crate) fn replica(&self) -> Result<&Arc<Replica<M>>, Error> {
-        let look_up = || self.context.common.replicas.get(self.id).map(|replica| self.replica.get_or_init(|| replica));
-        let replica = self.replica.get().or_else(look_up).filter(|replica| !replica.is_closed());
-        replica.ok_or(Error::UnknownGroup { group: self.id })
+    /// Executes a command unless the session has already used this serial number, and returns the result of the first
+    /// execution. Number a session's commands in increasing order from 1, and send each command only when you are done
+    /// with the previous one.
+    ///
+    /// This method is for clients that must survive a member failure: after an error or a timeout, they resend the same
+    /// request to any member.
+    ///
+    /// # Errors
+    /// After [`Error::Unknown`], call this again with the same arguments. [`Error::SessionExpired`] and
+    /// [`Error::ResultLost`] are final. Any other error means that this call had no effect, but says nothing about
+    /// earlier attempts.
+    pub async fn propose_once(
+        &self,
+        session: SessionId,
+        serial: u64,
+        command: impl AsRef<[u8]>,
+    ) -> Result<Bytes, Error> {
+        Ok(self.caller.propose_once(session, serial, command).await?)
     }
 
-    /// The group, if this node is a member of it that works.
-    pub(crate) fn member_replica(&self) -> Result<&Arc<Replica<M>>, Error> {
-        let replica = self.replica()?;
-        let status = replica.status();
-        if let Some(conflict) = status.in_conflict.then(|| replica.conflict()).flatten().filter(|found| found.isolated)
-        {
-            return Err(Error::OtherHistory(Box::new(conflict)));
-        }
-        if status.excluded {
-            let mut reason = format!("{} is no longer a member of this group", self.context.common.member);
-            if let Some(Exclusion::Stranger { .. }) = replica.exclusion() {
-                reason += ": the group has recorded a different data directory (incarnation) for this member. Check \
-                           Builder::data_dir; if the original data is lost, replace the member";
-            }
-            return Err(Error::Rejected { reason });
-        }
-        match status.failed.then(|| replica.failure()).flatten() {
-            Some(_) if self.context.has_stopped() => Err(Error::Stopped),
-            Some(reason) => Err(Error::Failed { reason }),
-            None => Ok(replica),
-        }
+    /// Closes a session, if it exists.
+    ///
+    /// # Errors
+    /// Same as [`Group::propose`].
+    pub async fn close_session(&self, session: SessionId) -> Result<(), Error> {
+        Ok(self.caller.close_session(session).await?)
+    }
+
+    /// Returns a handle that forwards membership changes and leadership transfers to the leader, so that they work on
+    /// any member: `group.via_leader().replace(old, new)`. These calls never return [`Error::NotLeader`]; they return
+    /// [`Error::Unavailable`] if no leader is found in time.
+    #[must_use]
+    pub fn via_leader(&self) -> Group<M> {
+        Group { caller: self.caller.via_leader() }
+    }
+
+    /// Adds a learner: a member that receives all commands but does not vote. The learner's node must be started with
+    /// [`Builder::join`](crate::Builder::join), or must call [`Node::join_group`](crate::Node::join_group).
+    ///
+    /// # Errors
+    /// [`Error::NotLeader`] if this member is not the leader; see [`Group::via_leader`].
+    pub async fn add_learner(&self, member: NodeId) -> Result<(), Error> {
+        Ok(self.caller.add_learner(member).await?)
+    }
+
+    /// Promotes a learner to a voter as soon as it has caught up.
+    ///
+    /// # Errors
+    /// [`Error::NotLeader`] if this member is not the leader; see [`Group::via_leader`]. [`Error::Rejected`] if the
+    /// learner does not catch up in time.
+    pub async fn promote(&self, learner: NodeId) -> Result<(), Error> {
+        Ok(self.caller.promote(learner).await?)
+    }
+
+    /// Removes a member, which can be added again later. The removal is rejected if the remaining voters would have no
+    /// reachable quorum.
+    ///
+    /// # Errors
+    /// [`Error::NotLeader`] if this member is not the leader; see [`Group::via_leader`].
+    pub async fn remove(&self, member: NodeId) -> Result<(), Error> {
+        Ok(self.caller.remove(member).await?)
+    }
+
+    /// Replaces a lost member: adds the new member, promotes it once it has caught up, and removes the old member. The
+    /// new member's node must be started as described for [`Group::add_learner`]. After an error, call this again:
+    /// completed steps are skipped.
+    ///
+    /// # Errors
+    /// The errors of those three steps.
+    pub async fn replace(&self, old: NodeId, new: NodeId) -> Result<(), Error> {
+        Ok(self.caller.replace(old, new).await?)
+    }
+
+    /// Transfers leadership to another member, for example before shutting down this node.
+    ///
+    /// # Errors
+    /// [`Error::NotLeader`] if this member is not the leader; see [`Group::via_leader`]. [`Error::Rejected`] if the
+    /// other member does not take over.
+    pub async fn transfer(&self, to: NodeId) -> Result<(), Error> {
+        Ok(self.caller.transfer(to).await?)
+    }
+
+    /// Sets a member's leadership priority. An up-to-date voter with the highest priority becomes the leader a few
+    /// election timeouts after it becomes available. The default is 100. A member with priority 0 becomes the leader
+    /// only through a [transfer](Group::transfer), so a group whose followers all have priority 0 cannot survive a
+    /// leader failure.
+    ///
+    /// # Errors
+    /// [`Error::NotLeader`] if this member is not the leader; see [`Group::via_leader`].
+    pub async fn set_priority(&self, member: NodeId, priority: u8) -> Result<(), Error> {
+        Ok(self.caller.set_priority(member, priority).await?)
+    }
+
+    /// Returns everything that this member knows about the group. No other member is contacted, so the result may be
+    /// stale.
+    ///
+    /// # Errors
+    /// If the node has stopped for a reason other than a failure of this replica, or does not have the group.
+    pub async fn report(&self) -> Result<Report, Error> {
+        Ok(self.caller.report().await?)
+    }
+
+    /// Waits, without a timeout, until a report satisfies a condition, and returns that report:
+    /// `wait_until(|it| it.status.leads)`.
+    ///
+    /// # Errors
+    /// If the node stops, or no longer has the group.
+    pub async fn wait_until(&self, is_wanted: impl FnMut(&Report) -> bool) -> Result<Report, Error> {
+        Ok(self.caller.wait_until(is_wanted).await?)
+    }
+
+    /// Writes the state to a local file, as a backup or for [`Builder::import`](crate::Builder::import), and returns
+    /// the index of the last entry that it includes. The file contains everything that was acknowledged before the
+    /// call. The group keeps executing commands in the meantime, and writing has no timeout. The file appears at `path`
+    /// only once it is complete and durable. It replaces an existing export with the same name, but never any other
+    /// file.
+    ///
+    /// # Errors
+    /// Same as [`Group::read`], plus [`Error::Rejected`] if the file cannot be written.
+    pub async fn export(&self, path: impl AsRef<Path>) -> Result<Index, Error> {
+        Ok(self.caller.export(path).await?)
+    }
+
+    /// Watches for changes to the leader, the membership, the followers and the replication progress.
+    #[must_use]
+    pub fn watch(&self) -> Watch<M> {
+        Watch { group: self.clone(), last: None }
+    }
+}
+
+/// A stream of changes to a group. Created by [`Group::watch`].
+pub struct Watch<M: BatchMachine> {
+    group: Group<M>,
+    last: Option<Report>,
+}
+
+impl<M: BatchMachine> fmt::Debug for Watch<M> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Watch").field("group", &self.group).finish_non_exhaustive()
+    }
+}
+
+impl<M: BatchMachine> Watch<M> {
+    /// The first call returns the current report. Later calls wait, without a timeout, until the report changes.
+    /// Changes between two calls are coalesced, so a slow reader adds no overhead. A new term indicates that a leader
+    /// change may have been missed.
+    ///
+    /// # Errors
+    /// If the node has stopped, or no longer has the group.
+    pub async fn next(&mut self) -> Result<Report, Error> {
+        let report = self.group.wait_until(|report| Some(report) != self.last.as_ref()).await?;
+        Ok(self.last.insert(report).clone())
     }
 }

@@ -234,6 +234,8 @@ mod adapter;
 mod addresses;
 mod batch;
 mod builder;
+mod call_error;
+mod calls;
 mod checked;
 mod conflict;
 mod context;
@@ -250,7 +252,6 @@ mod identity;
 mod incarnations;
 mod machine;
 mod mark;
-mod membership;
 mod metrics;
 mod network;
 mod node;
@@ -279,16 +280,17 @@ mod transport;
 mod typed;
 mod unused;
 mod waiting;
-mod watch;
 mod workers;
 
 pub use batch::{Applied, Batch, BatchMachine, Command, Failure, Outcome, Record};
 pub use builder::Builder;
 pub use bytes::Bytes;
+pub use call_error::{CallError, Cause};
+pub use calls::report::{Follower, Report};
 pub use conflict::Conflict;
 pub use digests::Divergence;
 pub use error::{Error, StartError};
-pub use group::Group;
+pub use group::{Group, Watch};
 pub use kontiki_engine::Holding;
 pub use kontiki_raft::{GroupId, Index, NodeId, Term};
 pub use kontiki_world::{Disk, File as DiskFile, OpenMode};
@@ -298,7 +300,8 @@ pub use network::Network;
 pub use node::{Node, Traffic};
 pub use place::Place;
 pub use replica::{Members, Status};
-pub use session::{Session, SessionId};
+pub use session::Session;
+pub use sessions::SessionId;
 pub use settings::Settings;
 #[cfg(feature = "simulator")]
 pub use simulator::{Client, Simulation, SimulationFailure};
@@ -307,7 +310,6 @@ pub use tls::Tls;
 pub use transport::{BadMessage, Inbox, Transport};
 #[cfg(feature = "serde")]
 pub use typed::{Encoded, TypedCommand};
-pub use watch::{Follower, Report, Watch};
 
 /// Runs the examples in the README as tests.
 #[cfg(doctest)]

@@ -19,6 +19,7 @@ use crate::adapter::common::Common;
 use crate::adapter::family::{Reservation, not_created};
 use crate::batch::{BatchMachine, Failure};
 use crate::builder::Builder;
+use crate::call_error::CallError;
 use crate::context::NodeContext;
 use crate::error::{Error, StartError};
 use crate::group::Group;
@@ -177,7 +178,7 @@ impl<M: BatchMachine> Node<M> {
 
     fn reserve_new(&self, id: GroupId) -> Result<Reservation<M>, Error> {
         let reservation = Reservation::new(&self.context.common, id)?;
-        if reservation.was_removed { Err(not_created(id, NotCreated::Removed)) } else { Ok(reservation) }
+        if reservation.was_removed { Err(not_created(id, NotCreated::Removed).into()) } else { Ok(reservation) }
     }
 
     /// `first` returns the first members and the first state, if the group is new.
@@ -204,7 +205,7 @@ impl<M: BatchMachine> Node<M> {
             }
             self.context.post(Event::Received(Vec::new()))
         };
-        self.context.call(0, order).await.map(|_| self.group(id))
+        self.context.call(0, order).await.map(|_| self.group(id)).map_err(Error::from)
     }
 
     /// Removes a group and its data from this node. The group can be added back only with [`Node::rejoin_group`].
@@ -218,12 +219,12 @@ impl<M: BatchMachine> Node<M> {
     pub async fn remove_group(&self, id: GroupId) -> Result<(), Error> {
         let order = |token| {
             if !self.context.common.replicas.close(id, token) {
-                return Err(Error::UnknownGroup { group: id });
+                return Err(CallError::UnknownGroup { group: id });
             }
             self.context.orders.remove(id);
             self.context.post(Event::Received(Vec::new()))
         };
-        self.context.call(0, order).await.map(|_| ())
+        self.context.call(0, order).await.map(|_| ()).map_err(Error::from)
     }
 
     /// Returns totals across all groups, and the busiest groups since the last call. This visits every group, so call

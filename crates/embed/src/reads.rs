@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use tokio::sync::oneshot;
 
-use crate::error::Error;
+use crate::call_error::{CallError, Cause};
 use crate::panics::catch;
 use crate::waiting::lock;
 
@@ -31,7 +31,7 @@ pub type Reads<M> = BTreeMap<u64, Box<dyn Read<M>>>;
 
 struct Question<F, T> {
     read: F,
-    sender: oneshot::Sender<Result<T, Error>>,
+    sender: oneshot::Sender<Result<T, CallError>>,
 }
 
 impl<M, T: Send, F: FnOnce(&M) -> T + Send> Read<M> for Question<F, T> {
@@ -48,14 +48,14 @@ impl<M, T: Send, F: FnOnce(&M) -> T + Send> Read<M> for Question<F, T> {
 }
 
 /// Runs a read. It changes nothing, so its panic concerns only its caller.
-pub fn guarded<T>(read: impl FnOnce() -> T) -> Result<T, Error> {
-    catch(|| Ok(read())).map_err(|panic| Error::Rejected { reason: format!("the read failed: {panic}") })
+pub fn guarded<T>(read: impl FnOnce() -> T) -> Result<T, CallError> {
+    catch(|| Ok(read())).map_err(|panic| CallError::ReadPanicked { source: Cause::new(panic) })
 }
 
 /// A batch of one read that needs no confirmation, and its result.
 pub fn alone<M, T: Send + 'static>(
     read: impl FnOnce(&M) -> T + Send + 'static,
-) -> (Reads<M>, oneshot::Receiver<Result<T, Error>>) {
+) -> (Reads<M>, oneshot::Receiver<Result<T, CallError>>) {
     let (sender, receiver) = oneshot::channel();
     let read: Box<dyn Read<M>> = Box::new(Question { read, sender });
     (Reads::from([(0, read)]), receiver)
@@ -78,11 +78,11 @@ impl<M> Gathering<M> {
     pub fn add<T: Send + 'static>(
         &self,
         read: impl FnOnce(&M) -> T + Send + 'static,
-    ) -> Result<Asked<'_, M, T>, Error> {
+    ) -> Result<Asked<'_, M, T>, CallError> {
         let (sender, receiver) = oneshot::channel();
         let mut gathered = lock(&self.0);
         if gathered.get_or_insert_default().len() >= READS_MAX {
-            return Err(Error::Overloaded);
+            return Err(CallError::Overloaded);
         }
         let number = NEXT.fetch_add(1, Relaxed);
         gathered.get_or_insert_default().insert(number, Box::new(Question { read, sender }));
@@ -109,12 +109,12 @@ impl<M> Gathering<M> {
 pub struct Asked<'g, M, T> {
     gathering: &'g Gathering<M>,
     number: u64,
-    receiver: oneshot::Receiver<Result<T, Error>>,
+    receiver: oneshot::Receiver<Result<T, CallError>>,
 }
 
 impl<M, T> Asked<'_, M, T> {
     /// Waits for the result. `None` if the node has stopped.
-    pub async fn result(&mut self) -> Option<Result<T, Error>> {
+    pub async fn result(&mut self) -> Option<Result<T, CallError>> {
         (&mut self.receiver).await.ok()
     }
 }

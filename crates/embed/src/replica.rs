@@ -8,6 +8,7 @@ use kontiki_engine::Progress;
 use kontiki_raft::{Attributes, Configuration, Exclusion, GroupId, Index, NodeId, Term};
 use tokio::sync::Notify;
 
+use crate::call_error::Cause;
 use crate::conflict::Conflict;
 use crate::digests::{Comparison, Digests, Divergence};
 use crate::reads::Gathering;
@@ -82,6 +83,8 @@ struct Rare {
     conflict: Option<Conflict>,
     exclusion: Option<Exclusion>,
     failure: Option<String>,
+    /// The error of a state machine that has failed.
+    cause: Option<Cause>,
     digests: Digests,
     divergence: Option<Divergence>,
     /// Wakes those who watch the group.
@@ -263,8 +266,9 @@ impl<M> Replica<M> {
     }
 
     /// The state machine cannot go on.
-    pub fn fail(&self, reason: String) {
+    pub fn fail(&self, reason: String, cause: Cause) {
         let mut view = lock(&self.view);
+        view.rare().cause = Some(cause);
         (view.status.failed, view.rare().failure) = (true, Some(reason));
         (view.status.leader, view.status.leads) = (None, false);
         drop(view);
@@ -274,6 +278,10 @@ impl<M> Replica<M> {
 
     pub fn failure(&self) -> Option<String> {
         lock(&self.view).rare.as_ref()?.failure.clone()
+    }
+
+    pub fn cause(&self) -> Option<Cause> {
+        lock(&self.view).rare.as_ref()?.cause.clone()
     }
 
     pub fn divergence(&self) -> Option<Divergence> {

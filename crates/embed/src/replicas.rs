@@ -8,7 +8,7 @@ use kontiki_raft::{GroupId, NodeId};
 use kontiki_world::NumberHashing;
 use tokio::sync::Notify;
 
-use crate::error::Error;
+use crate::call_error::CallError;
 use crate::replica::Replica;
 use crate::waiting::lock;
 
@@ -65,13 +65,13 @@ impl<M> Replicas<M> {
 
     /// Gives the caller the sole right to create a group, and so to touch its files, until it [releases](Replicas::release) it.
     /// Returns true if the group was removed from this node before.
-    pub fn reserve(&self, group: GroupId) -> Result<bool, Error> {
+    pub fn reserve(&self, group: GroupId) -> Result<bool, CallError> {
         let mut table = lock(&self.table);
         if table.leaving.contains_key(&group) {
-            return Err(Error::Rejected { reason: format!("group {} is being removed: try again later", group.0) });
+            return Err(CallError::GroupBusy { group });
         }
         if table.present.contains_key(&group) || !table.reserved.insert(group) {
-            return Err(Error::GroupExists { group });
+            return Err(CallError::GroupExists { group });
         }
         Ok(table.removed.contains(&group))
     }

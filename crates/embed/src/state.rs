@@ -8,8 +8,8 @@ use kontiki_engine::Committed;
 use kontiki_raft::{GroupId, Index, LogPosition, NodeId, SnapshotMeta};
 
 use crate::batch::{Batch, BatchMachine, Command, Failure, Outcome};
+use crate::call_error::CallError;
 use crate::entry::{self, Request};
-use crate::error::Error;
 use crate::machine::Snapshot;
 use crate::mark::Mark;
 use crate::sessions::{Admission, Sessions};
@@ -36,7 +36,7 @@ struct Books {
 #[derive(Default)]
 pub struct Results {
     /// For the callers at this member, by their tokens.
-    pub answers: Vec<(u64, Result<Bytes, Error>)>,
+    pub answers: Vec<(u64, Result<Bytes, CallError>)>,
     pub digests: Vec<(Index, u64)>,
 }
 
@@ -46,7 +46,7 @@ enum Step {
     Execute(Index, Option<u64>),
     /// From this session.
     Repeat(u64),
-    Known(Result<Bytes, Error>),
+    Known(Result<Bytes, CallError>),
 }
 
 impl<M: BatchMachine> State<M> {

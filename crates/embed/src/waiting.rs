@@ -8,7 +8,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::oneshot;
 
-use crate::error::Error;
+use crate::call_error::CallError;
 
 /// Most callers that may wait at the same time.
 const CALLERS_MAX: usize = 50_000;
@@ -62,19 +62,19 @@ impl<T> Waiting<T> {
     }
 
     /// Adds a caller whose request has this many bytes.
-    pub fn expect(&self, bytes: usize) -> Result<Expected<'_, T>, Error> {
+    pub fn expect(&self, bytes: usize) -> Result<Expected<'_, T>, CallError> {
         self.expect_after_gap(0, bytes)
     }
 
     /// The same, but leaves out `gap` tokens before the caller's.
-    pub fn expect_after_gap(&self, gap: u64, bytes: usize) -> Result<Expected<'_, T>, Error> {
+    pub fn expect_after_gap(&self, gap: u64, bytes: usize) -> Result<Expected<'_, T>, CallError> {
         let (sender, receiver) = oneshot::channel();
         let mut callers = lock(&self.0);
         if callers.stopped {
-            return Err(Error::Stopped);
+            return Err(CallError::Stopped);
         }
         if callers.by_token.len() >= CALLERS_MAX || callers.bytes.saturating_add(bytes) > BYTES_MAX {
-            return Err(Error::Overloaded);
+            return Err(CallError::Overloaded);
         }
         let token = callers.next_token.wrapping_add(gap);
         callers.next_token = token.wrapping_add(1);
@@ -187,7 +187,7 @@ mod tests {
         waiting.stop();
         assert_eq!(late.result().await, None);
         drop(late);
-        assert_eq!(waiting.expect(1).unwrap_err(), Error::Stopped);
+        assert_eq!(waiting.expect(1).unwrap_err(), CallError::Stopped);
     }
 
     #[test]
@@ -195,10 +195,10 @@ mod tests {
         let waiting = Waiting::<()>::new(0);
         let large = waiting.expect(BYTES_MAX - 1).unwrap();
         let small = waiting.expect(1).unwrap();
-        assert_eq!(waiting.expect(1).unwrap_err(), Error::Overloaded);
+        assert_eq!(waiting.expect(1).unwrap_err(), CallError::Overloaded);
         drop((large, small));
         let all: Vec<_> = (0..CALLERS_MAX).map(|_| waiting.expect(0).unwrap()).collect();
-        assert_eq!(waiting.expect(0).unwrap_err(), Error::Overloaded);
+        assert_eq!(waiting.expect(0).unwrap_err(), CallError::Overloaded);
         drop(all);
         waiting.expect(0).unwrap();
     }

@@ -18,8 +18,8 @@ use crate::adapter::reading::Saved;
 use crate::adapter::receiving::Received;
 use crate::adapter::{Adapter, stream};
 use crate::batch::{BatchMachine, Failure};
+use crate::call_error::CallError;
 use crate::checked::Writer;
-use crate::error::Error;
 use crate::machine::Snapshot;
 use crate::states::disk_failure;
 use crate::states::head::Head;
@@ -126,7 +126,7 @@ impl<M: BatchMachine> Adapter<M> {
     fn answer_checkpoint_callers(&mut self) {
         let Some(work) = &mut self.work else { return };
         let result = match work.full {
-            Some(_) => Err(Error::Rejected { reason: "not enough disk space for a checkpoint".to_owned() }),
+            Some(_) => Err(CallError::DiskFull),
             None => Ok(self.saved.meta.position.index.0.to_le_bytes().to_vec().into()),
         };
         self.common.proposals.answer(work.checkpoint_callers.drain(..).map(|token| (token, result.clone())));

@@ -10,7 +10,7 @@ use kontiki_raft::{Configuration, GroupId, NodeId};
 use kontiki_world::Entropy;
 
 use crate::batch::Failure;
-use crate::error::Error;
+use crate::call_error::CallError;
 use crate::incarnations::Incarnations;
 use crate::place::Place;
 use crate::remote::{Change, Changes};
@@ -62,7 +62,7 @@ pub struct Common<M> {
     pub signals: OnceLock<Signals>,
     /// Callers that wait for the result of a command, for an answer of the leader or a checkpoint, or until a group is created or
     /// removed.
-    pub proposals: Waiting<Result<Bytes, Error>>,
+    pub proposals: Waiting<Result<Bytes, CallError>>,
     /// Callers that wait for the end of a change of membership.
     pub changes: Waiting<ChangeOutcome>,
     pub remote_changes: Changes,

@@ -13,8 +13,8 @@ use crate::adapter::Adapter;
 use crate::adapter::checkpoints::Capture;
 use crate::adapter::common::{Common, Signal};
 use crate::batch::{BatchMachine, Failure};
+use crate::call_error::CallError;
 use crate::entry::Proposer;
-use crate::error::Error;
 use crate::panics::catch;
 use crate::replica::Replica;
 use crate::state::State;
@@ -31,7 +31,7 @@ pub struct Reservation<M> {
 }
 
 impl<M> Reservation<M> {
-    pub fn new(common: &Arc<Common<M>>, group: GroupId) -> Result<Reservation<M>, Error> {
+    pub fn new(common: &Arc<Common<M>>, group: GroupId) -> Result<Reservation<M>, CallError> {
         Ok(Reservation { was_removed: common.replicas.reserve(group)?, common: Arc::clone(common), group })
     }
 
@@ -98,7 +98,7 @@ impl<M: BatchMachine> Adapter<M> {
             replica.note_applied(index, 1, Vec::new());
             let refuse = |error| common.proposals.answer(creator.map(|token| (token, Err(error))));
             match part {
-                Err(reason) => refuse(Error::Rejected { reason }),
+                Err(reason) => refuse(CallError::SplitRefused { reason }),
                 Ok(part) => {
                     state.add_children(&[child]);
                     let is_member = common.is_member(replica.id, &members);
@@ -145,16 +145,11 @@ impl<M: BatchMachine> Adapter<M> {
     }
 }
 
-pub fn not_created(group: GroupId, why: NotCreated) -> Error {
+pub fn not_created(group: GroupId, why: NotCreated) -> CallError {
     match why {
-        NotCreated::Exists => Error::GroupExists { group },
-        NotCreated::Removed => Error::Rejected {
-            reason: format!(
-                "group {} was removed from this node: choose a different group ID, or use Node::rejoin_group",
-                group.0
-            ),
-        },
-        _ => Error::Rejected { reason: format!("cannot create group {}: {why}", group.0) },
+        NotCreated::Exists => CallError::GroupExists { group },
+        NotCreated::Removed => CallError::GroupRemoved { group },
+        _ => CallError::InvalidArgument { reason: format!("cannot create group {}: {why}", group.0) },
     }
 }
 

@@ -6,8 +6,8 @@ use kontiki_engine::Committed;
 
 use crate::adapter::common::{Common, Signal};
 use crate::batch::{BatchMachine, Failure};
+use crate::call_error::{CallError, Cause};
 use crate::entry;
-use crate::error::Error;
 use crate::panics::{Panic, catch};
 use crate::replica::Replica;
 use crate::state::{Results, State};
@@ -54,7 +54,7 @@ fn job<M: BatchMachine>(shared: Arc<Common<M>>, replica: Arc<Replica<M>>, state:
                     shared.machines.workers.run(job(Arc::clone(&shared), replica, state));
                 }
             }
-            Err(failure) => fail(&shared, &replica, &failure),
+            Err(failure) => fail(&shared, &replica, failure),
         }
     })
 }
@@ -87,7 +87,7 @@ fn run<M: BatchMachine>(
 
 /// These entries are committed, and other members execute them. But their callers here will get no result.
 fn abandon<M>(common: &Common<M>, entries: &[Committed]) {
-    common.proposals.answer(own_callers(common, entries).map(|token| (token, Err(Error::Unknown))));
+    common.proposals.answer(own_callers(common, entries).map(|token| (token, Err(CallError::Unknown))));
 }
 
 fn own_callers<M>(common: &Common<M>, entries: &[Committed]) -> impl Iterator<Item = u64> {
@@ -96,16 +96,17 @@ fn own_callers<M>(common: &Common<M>, entries: &[Committed]) -> impl Iterator<It
 }
 
 /// Stops the replica. The node stops too if it has no other one, and after a panic, which may have left anything half done.
-fn fail<M>(common: &Common<M>, replica: &Replica<M>, failure: &Failure) {
+fn fail<M>(common: &Common<M>, replica: &Replica<M>, failure: Failure) {
     let (group, applied) = (replica.id, replica.status().applied.0);
     let reason = format!(
         "the state machine of group {} failed after entry {applied}: {failure}; fix the cause and restart this node",
         group.0
     );
     tracing::error!(group = group.0, "{reason}");
-    replica.fail(reason.clone());
+    let has_panicked = failure.is::<Panic>();
+    replica.fail(reason.clone(), Cause::new(failure));
     common.signal(group, Signal::Halt);
-    if common.replicas.fail(group) || failure.is::<Panic>() {
+    if common.replicas.fail(group) || has_panicked {
         common.signal(group, Signal::Stop(reason));
     }
 }

@@ -190,7 +190,7 @@ fn a_refused_command_is_reported_to_its_caller() {
     adapter.refused(payload, NotTaken::TooMuch);
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     let mut expected = expected;
-    assert_eq!(runtime.block_on(expected.result()), Some(Err(Error::Overloaded)));
+    assert_eq!(runtime.block_on(expected.result()), Some(Err(CallError::Overloaded)));
 }
 
 #[test]

@@ -11,8 +11,7 @@ use super::*;
 use crate::batch::{Applied, Batch, Outcome, Record};
 use crate::error::Error;
 use crate::machine::Snapshot;
-use crate::session::SessionId;
-use crate::sessions::SESSIONS_MAX;
+use crate::sessions::{SESSIONS_MAX, SessionId};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Flaw {

@@ -6,40 +6,26 @@ use kontiki_engine::{ChangeOutcome, Event};
 use kontiki_raft::{ChangeRefusal, MemberChange, NodeId};
 
 use crate::batch::BatchMachine;
-use crate::error::Error;
-use crate::group::Group;
+use crate::call_error::CallError;
+use crate::calls::Caller;
+use crate::calls::report::Report;
 use crate::remote::{Answer, Change, Question, endangers};
-use crate::watch::Report;
 
 /// Pause before something is tried again that is not possible yet.
 const AGAIN: Duration = Duration::from_millis(20);
 
-impl<M: BatchMachine> Group<M> {
-    /// Returns a handle that forwards membership changes and leadership transfers to the leader, so that they work on
-    /// any member: `group.via_leader().replace(old, new)`. These calls never return [`Error::NotLeader`]; they return
-    /// [`Error::Unavailable`] if no leader is found in time.
-    #[must_use]
-    pub fn via_leader(&self) -> Group<M> {
+impl<M: BatchMachine> Caller<M> {
+    pub fn via_leader(&self) -> Caller<M> {
         let mut group = self.clone();
         group.asks_leader = true;
         group
     }
 
-    /// Adds a learner: a member that receives all commands but does not vote. The learner's node must be started with
-    /// [`Builder::join`](crate::Builder::join), or must call [`Node::join_group`](crate::Node::join_group).
-    ///
-    /// # Errors
-    /// [`Error::NotLeader`] if this member is not the leader; see [`Group::via_leader`].
-    pub async fn add_learner(&self, member: NodeId) -> Result<(), Error> {
+    pub async fn add_learner(&self, member: NodeId) -> Result<(), CallError> {
         self.change(Change::AddLearner(member)).await
     }
 
-    /// Promotes a learner to a voter as soon as it has caught up.
-    ///
-    /// # Errors
-    /// [`Error::NotLeader`] if this member is not the leader; see [`Group::via_leader`]. [`Error::Rejected`] if the
-    /// learner does not catch up in time.
-    pub async fn promote(&self, learner: NodeId) -> Result<(), Error> {
+    pub async fn promote(&self, learner: NodeId) -> Result<(), CallError> {
         self.until_created().await;
         let replica = self.member_replica()?;
         let members = replica.configuration();
@@ -52,30 +38,19 @@ impl<M: BatchMachine> Group<M> {
         self.change(Change::Promote(learner)).await
     }
 
-    /// Removes a member, which can be added again later. The removal is rejected if the remaining voters would have no
-    /// reachable quorum.
-    ///
-    /// # Errors
-    /// [`Error::NotLeader`] if this member is not the leader; see [`Group::via_leader`].
-    pub async fn remove(&self, member: NodeId) -> Result<(), Error> {
+    pub async fn remove(&self, member: NodeId) -> Result<(), CallError> {
         self.change(Change::Remove(member)).await
     }
 
-    /// Replaces a lost member: adds the new member, promotes it once it has caught up, and removes the old member. The
-    /// new member's node must be started as described for [`Group::add_learner`]. After an error, call this again:
-    /// completed steps are skipped.
-    ///
-    /// # Errors
-    /// The errors of those three steps.
-    pub async fn replace(&self, old: NodeId, new: NodeId) -> Result<(), Error> {
+    pub async fn replace(&self, old: NodeId, new: NodeId) -> Result<(), CallError> {
         self.until_created().await;
-        let (replica, rejected) = (self.member_replica()?, |reason| Err(Error::Rejected { reason }));
+        let (replica, rejected) = (self.member_replica()?, |reason| Err(CallError::InvalidChange { reason }));
         let (status, members) = (replica.status(), || replica.configuration());
         if old == new {
             return rejected(format!("{old} cannot replace itself: give the new node a different ID"));
         }
         if !status.leads && !self.asks_leader {
-            return Err(Error::NotLeader { leader: status.leader });
+            return Err(CallError::NotLeader { leader: status.leader });
         }
         // The old one is removed last. So if it is missing before the new one votes, its ID is wrong.
         if !members().is_member(old) && !members().is_voter(new) {
@@ -93,20 +68,15 @@ impl<M: BatchMachine> Group<M> {
         if members().is_member(old) { self.remove(old).await } else { Ok(()) }
     }
 
-    /// Transfers leadership to another member, for example before shutting down this node.
-    ///
-    /// # Errors
-    /// [`Error::NotLeader`] if this member is not the leader; see [`Group::via_leader`]. [`Error::Rejected`] if the
-    /// other member does not take over.
-    pub async fn transfer(&self, to: NodeId) -> Result<(), Error> {
+    pub async fn transfer(&self, to: NodeId) -> Result<(), CallError> {
         self.until_created().await;
         let (context, replica) = (&*self.context, self.member_replica()?);
         let status = replica.status();
         if !status.leads && !self.asks_leader {
-            return Err(Error::NotLeader { leader: status.leader });
+            return Err(CallError::NotLeader { leader: status.leader });
         }
         if !replica.members().voters.contains(&to) {
-            return Err(Error::Rejected { reason: format!("{to} is not a voter of this group") });
+            return Err(CallError::InvalidChange { reason: format!("{to} is not a voter of this group") });
         }
         match self.asks_leader {
             true => self.change_at_leader(Change::Transfer(to)).await?,
@@ -115,34 +85,31 @@ impl<M: BatchMachine> Group<M> {
         let deadline = context.clock.now() + 2 * context.settings.election_timeout;
         while replica.status().leader != Some(to) {
             if context.has_stopped() {
-                return Err(Error::Stopped);
+                return Err(CallError::Stopped);
             }
             if context.clock.now() >= deadline {
-                return Err(Error::Rejected { reason: format!("timed out waiting for {to} to take over leadership") });
+                return Err(CallError::NotReady {
+                    reason: format!("timed out waiting for {to} to take over leadership"),
+                });
             }
             context.pause(AGAIN).await;
         }
         Ok(())
     }
 
-    /// Sets a member's leadership priority. An up-to-date voter with the highest priority becomes the leader a few
-    /// election timeouts after it becomes available. The default is 100. A member with priority 0 becomes the leader
-    /// only through a [transfer](Group::transfer), so a group whose followers all have priority 0 cannot survive a
-    /// leader failure.
-    ///
-    /// # Errors
-    /// [`Error::NotLeader`] if this member is not the leader; see [`Group::via_leader`].
-    pub async fn set_priority(&self, member: NodeId, priority: u8) -> Result<(), Error> {
+    pub async fn set_priority(&self, member: NodeId, priority: u8) -> Result<(), CallError> {
         self.change(Change::SetPriority(member, priority)).await
     }
 
     /// Changes the membership. What is only too early is tried again until time is up.
-    async fn change(&self, change: Change) -> Result<(), Error> {
+    async fn change(&self, change: Change) -> Result<(), CallError> {
         self.until_created().await;
         let context = &*self.context;
         self.member_replica()?;
         if let Change::AddLearner(NodeId(0)) = change {
-            return Err(Error::Rejected { reason: "NodeId(0) is not a valid member ID: IDs start at 1".to_owned() });
+            return Err(CallError::InvalidArgument {
+                reason: "NodeId(0) is not a valid member ID: IDs start at 1".to_owned(),
+            });
         }
         let (Ok(change), false) = (change.of_members(), self.asks_leader) else {
             return self.change_at_leader(change).await;
@@ -152,13 +119,14 @@ impl<M: BatchMachine> Group<M> {
             match self.change_here(change, deadline).await? {
                 Answer::Done => return Ok(()),
                 Answer::TooEarly(_) if context.clock.now() + AGAIN < deadline => context.pause(AGAIN).await,
-                Answer::TooEarly(reason) | Answer::Refused(reason) => return Err(Error::Rejected { reason }),
-                Answer::Unknown | Answer::UnderWay | Answer::Compared(..) => return Err(Error::Unknown),
+                Answer::TooEarly(reason) => return Err(CallError::NotReady { reason }),
+                Answer::Refused(reason) => return Err(CallError::InvalidChange { reason }),
+                Answer::Unknown | Answer::UnderWay | Answer::Compared(..) => return Err(CallError::Unknown),
             }
         }
     }
 
-    async fn change_here(&self, change: MemberChange, deadline: Duration) -> Result<Answer, Error> {
+    async fn change_here(&self, change: MemberChange, deadline: Duration) -> Result<Answer, CallError> {
         let context = &*self.context;
         if let MemberChange::Remove(member) = change
             && let Report { status, followers, .. } = self.report().await?
@@ -173,14 +141,14 @@ impl<M: BatchMachine> Group<M> {
         }
         let mut expected = context.common.changes.expect(0)?;
         context.post(Event::ChangeMembership { group: self.id(), id: expected.token(), changes: vec![change] })?;
-        match context.until(deadline, expected.result()).await.flatten().ok_or(Error::Unknown)? {
-            ChangeOutcome::Refused(ChangeRefusal::NotLeader(leader)) => Err(Error::NotLeader { leader }),
+        match context.until(deadline, expected.result()).await.flatten().ok_or(CallError::Unknown)? {
+            ChangeOutcome::Refused(ChangeRefusal::NotLeader(leader)) => Err(CallError::NotLeader { leader }),
             outcome => Ok(outcome.into()),
         }
     }
 
     /// Asks the leader for a change, and then again and again how far it is.
-    async fn change_at_leader(&self, change: Change) -> Result<(), Error> {
+    async fn change_at_leader(&self, change: Change) -> Result<(), CallError> {
         let (context, was_made) = (&*self.context, self.shows(change)?);
         let (deadline, mut id) = (context.deadline(), context.common.entropy.draw());
         // Whether a leader may have begun the present attempt, or an earlier one, without saying what has come of it.
@@ -204,7 +172,7 @@ impl<M: BatchMachine> Group<M> {
                     // A new leader refuses what the one before has done for this call.
                     let until = deadline.min(context.clock.now() + context.settings.election_timeout);
                     let is_made = !was_made && self.wait_until_shown(change, until).await?;
-                    return if is_made { Ok(()) } else { Err(Error::Rejected { reason }) };
+                    return if is_made { Ok(()) } else { Err(CallError::InvalidChange { reason }) };
                 }
             }
             context.pause(AGAIN).await;
@@ -214,13 +182,13 @@ impl<M: BatchMachine> Group<M> {
             }
         }
         if is_open || has_open_earlier {
-            return Err(Error::Unknown);
+            return Err(CallError::Unknown);
         }
-        Err(too_early.map_or(Error::Unavailable, |reason| Error::Rejected { reason }))
+        Err(too_early.map_or(CallError::Unavailable, |reason| CallError::NotReady { reason }))
     }
 
     /// `None` if no leader has answered.
-    async fn ask_leader(&self, question: Question<'_>, deadline: Duration) -> Result<Option<Answer>, Error> {
+    async fn ask_leader(&self, question: Question<'_>, deadline: Duration) -> Result<Option<Answer>, CallError> {
         let context = &*self.context;
         let mut expected = context.common.proposals.expect(0)?;
         context.post(Event::Call { group: self.id(), id: expected.token(), body: question.encode() })?;
@@ -230,7 +198,7 @@ impl<M: BatchMachine> Group<M> {
     }
 
     /// True if this member knows that the group is as the change would leave it.
-    fn shows(&self, change: Change) -> Result<bool, Error> {
+    fn shows(&self, change: Change) -> Result<bool, CallError> {
         let replica = self.replica()?;
         let (members, status) = (replica.configuration(), replica.status());
         Ok(match change {
@@ -242,7 +210,7 @@ impl<M: BatchMachine> Group<M> {
         })
     }
 
-    async fn wait_until_shown(&self, change: Change, until: Duration) -> Result<bool, Error> {
+    async fn wait_until_shown(&self, change: Change, until: Duration) -> Result<bool, CallError> {
         while !self.shows(change)? && self.context.clock.now() < until {
             self.context.pause(AGAIN).await;
         }

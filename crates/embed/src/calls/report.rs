@@ -1,18 +1,16 @@
 //! Everything that a member knows about a group, and how to wait for its changes.
 
-use std::fmt;
-
 use kontiki_engine::Event;
 use kontiki_raft::{Index, NodeId};
 use tokio::sync::oneshot;
 
 use crate::batch::BatchMachine;
+use crate::call_error::CallError;
+use crate::calls::Caller;
 use crate::digests::Divergence;
-use crate::error::Error;
-use crate::group::Group;
 use crate::replica::{Members, Status};
 
-/// Everything that a member knows about a group. Returned by [`Group::report`].
+/// Everything that a member knows about a group. Returned by `Group::report`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Report {
@@ -43,38 +41,8 @@ pub struct Follower {
     pub reachable: bool,
 }
 
-/// A stream of changes to a group. Created by [`Group::watch`].
-pub struct Watch<M: BatchMachine> {
-    group: Group<M>,
-    last: Option<Report>,
-}
-
-impl<M: BatchMachine> fmt::Debug for Watch<M> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Watch").field("group", &self.group).finish_non_exhaustive()
-    }
-}
-
-impl<M: BatchMachine> Watch<M> {
-    /// The first call returns the current report. Later calls wait, without a timeout, until the report changes.
-    /// Changes between two calls are coalesced, so a slow reader adds no overhead. A new term indicates that a leader
-    /// change may have been missed.
-    ///
-    /// # Errors
-    /// If the node has stopped, or no longer has the group.
-    pub async fn next(&mut self) -> Result<Report, Error> {
-        let report = self.group.wait_until(|report| Some(report) != self.last.as_ref()).await?;
-        Ok(self.last.insert(report).clone())
-    }
-}
-
-impl<M: BatchMachine> Group<M> {
-    /// Returns everything that this member knows about the group. No other member is contacted, so the result may be
-    /// stale.
-    ///
-    /// # Errors
-    /// If the node has stopped for a reason other than a failure of this replica, or does not have the group.
-    pub async fn report(&self) -> Result<Report, Error> {
+impl<M: BatchMachine> Caller<M> {
+    pub async fn report(&self) -> Result<Report, CallError> {
         self.until_created().await;
         let (context, replica) = (&*self.context, self.replica()?);
         let mut peers = Vec::new();
@@ -89,7 +57,7 @@ impl<M: BatchMachine> Group<M> {
         }
         let status = replica.status();
         if context.has_stopped() && !status.failed {
-            return Err(Error::Stopped);
+            return Err(CallError::Stopped);
         }
         let followers = peers.into_iter().filter(|_| status.leads).map(|peer| Follower {
             id: peer.id,
@@ -101,12 +69,7 @@ impl<M: BatchMachine> Group<M> {
         Ok(Report { status, members, followers: followers.collect(), failure, divergence })
     }
 
-    /// Waits, without a timeout, until a report satisfies a condition, and returns that report:
-    /// `wait_until(|it| it.status.leads)`.
-    ///
-    /// # Errors
-    /// If the node stops, or no longer has the group.
-    pub async fn wait_until(&self, mut is_wanted: impl FnMut(&Report) -> bool) -> Result<Report, Error> {
+    pub async fn wait_until(&self, mut is_wanted: impl FnMut(&Report) -> bool) -> Result<Report, CallError> {
         self.until_created().await;
         let (context, changes) = (&*self.context, self.replica()?.changes());
         loop {
@@ -116,7 +79,7 @@ impl<M: BatchMachine> Group<M> {
                 return Ok(report);
             }
             if context.has_stopped() {
-                return Err(Error::Stopped);
+                return Err(CallError::Stopped);
             }
             // Nothing announces the changes of followers, which come with every message.
             match report.status.leads {
@@ -124,11 +87,5 @@ impl<M: BatchMachine> Group<M> {
                 false => changed.await,
             }
         }
-    }
-
-    /// Watches for changes to the leader, the membership, the followers and the replication progress.
-    #[must_use]
-    pub fn watch(&self) -> Watch<M> {
-        Watch { group: self.clone(), last: None }
     }
 }
