@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use crate::closed_loop::Load;
-use crate::handle::{self, Batching, Handle, Openraft, Service};
+use crate::handle::{self, Batching, Handle, Openraft, Replication, Service};
 use crate::many::{Embedded, Groups};
 use crate::measure::Stopwatch;
 use crate::table::median;
@@ -15,7 +15,10 @@ use crate::table::median;
 /// Clients write so long before anything is measured, so that the logs have prepared their files.
 const WARM_UP: Duration = Duration::from_secs(1);
 
-const CONTESTANTS: [&str; 3] = ["kontiki", "openraft", "openraft batched"];
+/// How long `raft-log` collects concurrent appends for one fsync. With zero, even queued appends get an fsync each.
+const BATCH_WAIT: Duration = Duration::from_micros(20);
+
+const CONTESTANTS: [&str; 4] = ["kontiki", "openraft", "openraft sequential", "openraft batched"];
 
 /// Writes per second, and in microseconds the CPU time of a write, the median latency and its 99th percentile.
 type Figures = [f64; 4];
@@ -23,7 +26,7 @@ type Figures = [f64; 4];
 /// Runs the contestants that are wanted, or all, in turns under each load, and prints the medians.
 pub fn compare(loads: &[Load], rounds: usize, only: &[String]) {
     let wanted = |name: &&str| only.is_empty() || only.iter().any(|only| only == name);
-    println!("clients  contestant                     writes/s  cpu us/write     p50 us     p99 us  spread");
+    println!("clients  contestant                      writes/s  cpu us/write     p50 us     p99 us  spread");
     for load in loads {
         let mut rows: Vec<_> = CONTESTANTS.into_iter().filter(wanted).map(|name| (name, Vec::new())).collect();
         for _ in 0..rounds {
@@ -33,7 +36,7 @@ pub fn compare(loads: &[Load], rounds: usize, only: &[String]) {
         }
         let line = |name: &str, [rate, cpu, p50, p99]: Figures, digits: usize| {
             let clients = load.outstanding;
-            format!("{clients:>7}  {name:<28} {rate:>10.digits$} {cpu:>13.2} {p50:>10.digits$} {p99:>10.digits$}")
+            format!("{clients:>7}  {name:<29} {rate:>10.digits$} {cpu:>13.2} {p50:>10.digits$} {p99:>10.digits$}")
         };
         let medians = |runs: &[Figures]| std::array::from_fn(|column| median(runs, |run| run[column]));
         for (name, runs) in &rows {
@@ -77,8 +80,11 @@ pub fn run(name: &str, load: &Load, directory: &Path) {
             let nodes = Embedded::open(1, Some(directory)).await;
             return measure(|| nodes.handle(0), load).await;
         }
-        let members = Openraft::on_files(directory).await;
-        if name == "openraft" {
+        let replication = if name == "openraft sequential" { Replication::Sequential } else { Replication::Pipelined };
+        let concurrent = load.outstanding > 1 && name != "openraft batched";
+        let batch_wait = if concurrent { BATCH_WAIT } else { Duration::ZERO };
+        let members = Openraft::on_files(directory, replication, batch_wait).await;
+        if name != "openraft batched" {
             return measure(|| members.handle(), load).await;
         }
         let batching = Batching::new(members.handle());

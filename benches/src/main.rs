@@ -20,7 +20,7 @@ use clap::{Parser, ValueEnum};
 
 use crate::closed_loop::{Load, Order};
 use crate::contestants::{BareReplica, KontikiReplica, RaftReplica};
-use crate::handle::{Channel, Engines, Openraft};
+use crate::handle::{Channel, Engines, Openraft, SequentialOpenraft};
 use crate::measure::Cost;
 use crate::table::Row;
 
@@ -87,8 +87,9 @@ const CORES: [(&str, Run); 3] = [
     ("kontiki", closed_loop::run::<KontikiReplica>),
 ];
 
-const HANDLES: [(&str, Run); 4] = [
+const HANDLES: [(&str, Run); 5] = [
     ("openraft", handle::run::<Openraft>),
+    ("openraft sequential", handle::run::<SequentialOpenraft>),
     ("raft", handle::run::<Channel<RaftReplica>>),
     ("kontiki core", handle::run::<Channel<KontikiReplica>>),
     ("kontiki", handle::run::<Engines>),

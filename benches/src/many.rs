@@ -13,7 +13,7 @@ use kontiki_embed::{Group, GroupId, Network, Node, NodeId, RestoreError, Snapsho
 use openraft::Config;
 
 use crate::cluster::MEMBERS;
-use crate::handle::{Handle, Openraft, Seeking};
+use crate::handle::{Handle, Openraft, Replication, Seeking};
 use crate::machine::Machine;
 use crate::measure::Stopwatch;
 
@@ -39,21 +39,22 @@ pub struct Plan {
 
 type Run = fn(Plan);
 
-const CONTESTANTS: [(&str, Run); 3] = [
-    ("kontiki", |plan| run::<Embedded>(plan)),
-    ("openraft", |plan| run::<Openrafts<false>>(plan)),
-    ("openraft defaults", |plan| run::<Openrafts<true>>(plan)),
+const CONTESTANTS: [(&str, Run); 4] = [
+    ("kontiki", |plan| run(plan, Embedded::open(plan.groups, None))),
+    ("openraft", |plan| run(plan, Openrafts::open(plan.groups, many_config(), Replication::Pipelined))),
+    ("openraft sequential", |plan| run(plan, Openrafts::open(plan.groups, many_config(), Replication::Sequential))),
+    ("openraft defaults", |plan| run(plan, Openrafts::open(plan.groups, Config::default(), Replication::Sequential))),
 ];
 
 /// Runs the contestants that are wanted, or all.
 pub fn compare(plan: Plan, only: &[String]) {
     if let [name] = only {
         let (_, run) = CONTESTANTS.iter().find(|(other, _)| other == name).expect("a contestant of this suite");
-        print!("{name:<18}");
+        print!("{name:<19}");
         return run(plan);
     }
     println!("{plan:?}");
-    println!("contestant           start s   idle cpu %   KiB/replica   writes/s   cpu us/write");
+    println!("contestant            start s   idle cpu %   KiB/replica   writes/s   cpu us/write");
     for (name, _) in CONTESTANTS.iter().filter(|(name, _)| only.is_empty() || only.iter().any(|only| only == name)) {
         let mut child = Command::new(std::env::current_exe().expect("the system knows this program"));
         child.args(["many", "--only", name, "--groups", &plan.groups.to_string()]);
@@ -67,22 +68,20 @@ pub fn compare(plan: Plan, only: &[String]) {
 }
 
 /// Many groups of three replicas.
-pub trait Groups: Sized {
+pub trait Groups {
     /// What a client holds.
     type Handle: Handle;
 
-    /// Starts them and waits until each has a leader. The leaders are spread over the members.
-    fn start(groups: usize) -> impl Future<Output = Self>;
     /// A handle at the leader.
     fn handle(&self, group: usize) -> Self::Handle;
 }
 
 /// Runs a contestant, and ends a line with its figures.
-fn run<G: Groups>(plan: Plan) {
+fn run<G: Groups>(plan: Plan, start: impl Future<Output = G>) {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_time().build().expect("the system gives threads");
     runtime.block_on(async {
         let (before, begin) = (resident_kib(), Instant::now());
-        let groups = G::start(plan.groups).await;
+        let groups = start.await;
         let started = begin.elapsed().as_secs_f64();
         tokio::time::sleep(SETTLE).await;
         let idle = Stopwatch::start();
@@ -127,25 +126,25 @@ fn resident_kib() -> f64 {
     line.trim_end_matches("kB").trim().parse().expect("a number")
 }
 
-/// Groups of `openraft`, either with its default timers, or with times that suit many groups.
-struct Openrafts<const DEFAULTS: bool>(Vec<Openraft>);
+/// openraft's settings, with the timers that Kontiki uses for many groups.
+fn many_config() -> Config {
+    Config {
+        heartbeat_interval: 333,
+        // Suppresses heartbeats in busy groups. It is below the interval, so that idle groups keep their rate.
+        heartbeat_min_interval: Some(300),
+        election_timeout_min: 1000,
+        election_timeout_max: 2000,
+        ..Config::default()
+    }
+}
 
-impl<const DEFAULTS: bool> Groups for Openrafts<DEFAULTS> {
-    type Handle = Seeking;
+/// Groups of `openraft`.
+struct Openrafts(Vec<Openraft>);
 
-    async fn start(groups: usize) -> Self {
-        let config = if DEFAULTS {
-            Config::default()
-        } else {
-            // Those of Kontiki with many groups.
-            Config {
-                heartbeat_interval: 333,
-                election_timeout_min: 1000,
-                election_timeout_max: 2000,
-                ..Config::default()
-            }
-        };
-        let start = |group| tokio::spawn(Openraft::open(config.clone(), group % MEMBERS));
+impl Openrafts {
+    /// Starts the groups and waits until each has a leader. The leaders are spread over the members.
+    async fn open(groups: usize, config: Config, replication: Replication) -> Openrafts {
+        let start = |group| tokio::spawn(Openraft::open(config.clone(), replication, group % MEMBERS));
         let starting: Vec<_> = (0..groups).map(start).collect();
         let mut started = Vec::new();
         for group in starting {
@@ -153,6 +152,10 @@ impl<const DEFAULTS: bool> Groups for Openrafts<DEFAULTS> {
         }
         Openrafts(started)
     }
+}
+
+impl Groups for Openrafts {
+    type Handle = Seeking;
 
     fn handle(&self, group: usize) -> Seeking {
         self.0[group].seeking_handle()
@@ -164,10 +167,6 @@ pub struct Embedded(Vec<Node<Machine>>);
 
 impl Groups for Embedded {
     type Handle = Group<Machine>;
-
-    async fn start(groups: usize) -> Embedded {
-        Embedded::open(groups, None).await
-    }
 
     fn handle(&self, group: usize) -> Group<Machine> {
         let id = GroupId(group as u64 + 1);

@@ -17,7 +17,7 @@ pub struct Row {
 pub fn print(rows: &[Row], reference: &str, allocations: bool) {
     let unit = if allocations { "allocations" } else { "cpu us" };
     println!(
-        "{:<14} {:>28} {:>12} {unit:>12} {:>8} {:>10} {:>12}",
+        "{:<19} {:>28} {:>12} {unit:>12} {:>8} {:>10} {:>12}",
         "contestant",
         "load",
         "commits",
@@ -36,7 +36,7 @@ pub fn print(rows: &[Row], reference: &str, allocations: bool) {
         let peer = rows.iter().find(|other| other.contestant == reference && other.load == row.load);
         let ratio = peer.map(|peer| median / self::median(&peer.rounds, value));
         println!(
-            "{:<14} {:>28} {:>12} {:>12.4} {:>7.0}% {:>10.4} {:>12}",
+            "{:<19} {:>28} {:>12} {:>12.4} {:>7.0}% {:>10.4} {:>12}",
             row.contestant,
             row.load,
             row.rounds.iter().map(|cost| cost.commits).sum::<u64>(),

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 pub use channel::Channel;
 pub use engines::Engines;
-pub use openraft::{Batching, Openraft, Seeking};
+pub use openraft::{Batching, Openraft, Replication, Seeking, SequentialOpenraft};
 
 use crate::closed_loop::Load;
 use crate::measure::{Cost, Stopwatch};

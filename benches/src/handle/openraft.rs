@@ -1,8 +1,8 @@
 //! openraft, with state machine and network in memory, and the log in memory or on files.
 
 use std::collections::BTreeMap;
-use std::fmt::Debug;
-use std::io::Cursor;
+use std::fmt::{self, Debug, Display};
+use std::io;
 use std::ops::RangeBounds;
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -10,17 +10,17 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use openraft::error::{InstallSnapshotError, RPCError, RaftError, RemoteError};
-use openraft::network::{RPCOption, RaftNetwork, RaftNetworkFactory};
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, InstallSnapshotResponse, VoteRequest,
-    VoteResponse,
+use futures_util::{Stream, StreamExt, TryStreamExt};
+use openraft::async_runtime::WatchReceiver;
+use openraft::base::{BoxFuture, BoxStream};
+use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
+use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential};
+use openraft::raft::{AppendEntriesRequest, AppendResult, SnapshotResponse, VoteRequest, VoteResponse};
+use openraft::storage::{
+    EntryResponder, IOFlushed, LogState, RaftLogReader, RaftLogStorage, RaftSnapshotBuilder, RaftStateMachine,
 };
-use openraft::storage::{LogFlushed, LogState, RaftLogReader, RaftLogStorage, RaftSnapshotBuilder, RaftStateMachine};
-use openraft::{
-    BasicNode, Config, EntryPayload, LogId, OptionalSend, Raft, Snapshot, SnapshotMeta, StorageError, StoredMembership,
-    Vote,
-};
+use openraft::type_config::alias::{EntryOf, LogIdOf, SnapshotMetaOf, SnapshotOf, StoredMembershipOf, VoteOf};
+use openraft::{BasicNode, Config, EntryPayload, LogIdOptionExt, OptionalSend, SnapshotMeta, StoredMembership};
 use tokio::sync::{mpsc, oneshot};
 
 use super::file_log::FileLog;
@@ -32,12 +32,38 @@ use crate::machine::Machine;
 openraft::declare_raft_types!(
     /// Commands are bytes, answers are empty.
     pub Types:
-        D = Bytes,
+        D = Command,
         R = (),
 );
 
-pub(super) type Entry = openraft::Entry<Types>;
-pub(super) type StorageResult<T> = Result<T, StorageError<u64>>;
+pub(super) type Entry = EntryOf<Types>;
+type Raft = openraft::Raft<Types, StateMachine>;
+type Snapshot = SnapshotOf<Types, Machine>;
+
+/// A command's bytes, wrapped because openraft requires `Display`.
+#[derive(Clone, Debug)]
+pub struct Command(pub Bytes);
+
+impl Command {
+    fn copy_from(bytes: &[u8]) -> Command {
+        Command(Bytes::copy_from_slice(bytes))
+    }
+}
+
+impl Display for Command {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{} bytes", self.0.len())
+    }
+}
+
+/// How a leader sends entries to a follower.
+#[derive(Clone, Copy)]
+pub enum Replication {
+    /// Without waiting for responses, as openraft's documentation recommends.
+    Pipelined,
+    /// One request at a time. This needs no extra task, so it can be cheaper on a network without latency.
+    Sequential,
+}
 
 /// Longest time that an election, or the rest of a run, may take.
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -47,44 +73,48 @@ const AGAIN: Duration = Duration::from_millis(10);
 
 /// Three instances.
 pub struct Openraft {
-    members: Vec<Raft<Types>>,
-    machines: Vec<Store>,
+    members: Vec<Raft>,
     leader: usize,
 }
 
 impl Openraft {
     /// Starts three instances, of which one stands for election at once, and waits for a leader.
-    pub async fn open(config: Config, first: usize) -> Openraft {
-        Openraft::with_logs(config, first, |_, store| store.clone()).await
+    pub async fn open(config: Config, replication: Replication, first: usize) -> Openraft {
+        Openraft::with_logs(config, replication, first, |_| MemoryLog::default()).await
     }
 
     /// The same for one busy group, with each log in a directory of its own below `directory`.
-    pub async fn on_files(directory: &Path) -> Openraft {
-        Openraft::with_logs(busy_config(), 0, |place, _| FileLog::create(&directory.join(place.to_string()))).await
+    pub async fn on_files(directory: &Path, replication: Replication, batch_wait: Duration) -> Openraft {
+        Openraft::with_logs(busy_config(), replication, 0, |place| {
+            FileLog::create(&directory.join(place.to_string()), batch_wait)
+        })
+        .await
     }
 
     async fn with_logs<L: RaftLogStorage<Types>>(
         config: Config,
+        replication: Replication,
         first: usize,
-        log: impl Fn(usize, &Store) -> L,
+        log: impl Fn(usize) -> L,
     ) -> Openraft {
         let config = Arc::new(config.validate().expect("the configuration is valid"));
-        let network = Network::default();
-        let (mut members, mut machines) = (Vec::new(), Vec::new());
+        let network = Network { members: Arc::default(), replication };
+        let mut members = Vec::new();
         for place in 0..MEMBERS {
-            let store = Store::default();
-            let log = log(place, &store);
-            let started = Raft::new(place as u64, config.clone(), network.clone(), log, store.clone()).await;
+            let started =
+                Raft::new(place as u64, config.clone(), network.clone(), log(place), StateMachine::default()).await;
             members.push(started.expect("an empty store can be opened"));
-            machines.push(store);
         }
-        network.0.set(members.clone()).unwrap_or_else(|_| unreachable!("set once"));
+        network.members.set(members.clone()).unwrap_or_else(|_| unreachable!("set once"));
         let voters: BTreeMap<u64, BasicNode> = (0..MEMBERS as u64).map(|id| (id, BasicNode::default())).collect();
         members[first].initialize(voters).await.expect("nobody has begun before");
         let wait = members[first].wait(Some(PATIENCE));
-        let elected = wait.metrics(|metrics| metrics.current_leader.is_some(), "a leader is elected").await;
+        // A new leader rejects writes until a quorum has acknowledged it, which its first commit proves.
+        let elected = wait
+            .metrics(|metrics| metrics.current_leader.is_some() && metrics.last_applied.is_some(), "a leader commits")
+            .await;
         let leader = elected.ok().and_then(|metrics| metrics.current_leader).expect("three members elect a leader");
-        Openraft { members, machines, leader: leader as usize }
+        Openraft { members, leader: leader as usize }
     }
 
     /// A handle that finds the leader again after it has changed.
@@ -95,15 +125,15 @@ impl Openraft {
 
 /// A handle of all three instances.
 pub struct Seeking {
-    members: Vec<Raft<Types>>,
+    members: Vec<Raft>,
     leader: AtomicUsize,
 }
 
 impl Handle for Seeking {
     async fn write(&self, command: &[u8]) {
-        while self.members[self.leader.load(Relaxed)].client_write(Bytes::copy_from_slice(command)).await.is_err() {
+        while self.members[self.leader.load(Relaxed)].client_write(Command::copy_from(command)).await.is_err() {
             tokio::time::sleep(AGAIN).await;
-            let known = self.members.iter().find_map(|member| member.metrics().borrow().current_leader);
+            let known = self.members.iter().find_map(|member| member.metrics().borrow_watched().current_leader);
             self.leader.store(known.map_or(0, |leader| leader as usize), Relaxed);
         }
     }
@@ -113,6 +143,8 @@ impl Handle for Seeking {
 fn busy_config() -> Config {
     Config {
         heartbeat_interval: 500,
+        // Replication makes heartbeats redundant.
+        heartbeat_min_interval: Some(500),
         election_timeout_min: 1500,
         election_timeout_max: 3000,
         max_payload_entries: 4096,
@@ -123,25 +155,23 @@ fn busy_config() -> Config {
 }
 
 impl Service for Openraft {
-    type Handle = Raft<Types>;
+    type Handle = Raft;
 
     async fn start(_: &Load) -> Openraft {
-        Openraft::open(busy_config(), 0).await
+        Openraft::open(busy_config(), Replication::Pipelined, 0).await
     }
 
-    fn handle(&self) -> Raft<Types> {
+    fn handle(&self) -> Raft {
         self.members[self.leader].clone()
     }
 
     async fn finish(self) -> u64 {
-        let (index, machine) = {
-            let leader = self.machines[self.leader].lock();
-            (leader.applied.map(|applied| applied.index), leader.machine)
-        };
-        for (member, store) in self.members.iter().zip(&self.machines) {
+        let StateMachine { applied, machine, .. } = state_of(&self.members[self.leader]).await;
+        let index = applied.index();
+        for member in &self.members {
             let wait = member.wait(Some(PATIENCE));
             wait.applied_index_at_least(index, "all is applied").await.expect("all replicas apply everything");
-            assert_eq!(store.lock().machine, machine, "replicas differ");
+            assert_eq!(state_of(member).await.machine, machine, "replicas differ");
         }
         for member in &self.members {
             member.shutdown().await.expect("an instance can be stopped");
@@ -150,26 +180,49 @@ impl Service for Openraft {
     }
 }
 
-impl Handle for Raft<Types> {
-    async fn write(&self, command: &[u8]) {
-        self.client_write(Bytes::copy_from_slice(command)).await.expect("the leader takes proposals");
+async fn state_of(member: &Raft) -> StateMachine {
+    member.with_state_machine(|state| Box::pin(std::future::ready(state.clone()))).await.expect("the member is running")
+}
+
+/// [`Openraft`] with [`Replication::Sequential`].
+pub struct SequentialOpenraft(Openraft);
+
+impl Service for SequentialOpenraft {
+    type Handle = Raft;
+
+    async fn start(_: &Load) -> SequentialOpenraft {
+        SequentialOpenraft(Openraft::open(busy_config(), Replication::Sequential, 0).await)
+    }
+
+    fn handle(&self) -> Raft {
+        self.0.handle()
+    }
+
+    async fn finish(self) -> u64 {
+        self.0.finish().await
     }
 }
 
-/// Joins all commands that wait into one entry. openraft 0.9 syncs the leader's log once for each `client_write`, so this
-/// is the only way for its users to share a sync among clients.
+impl Handle for Raft {
+    async fn write(&self, command: &[u8]) {
+        self.client_write(Command::copy_from(command)).await.expect("the leader takes proposals");
+    }
+}
+
+/// Combines all waiting commands into one entry. openraft already shares an fsync among concurrent writes; this also
+/// saves its per-entry costs.
 #[derive(Clone)]
 pub struct Batching(mpsc::UnboundedSender<(Bytes, oneshot::Sender<()>)>);
 
 impl Batching {
     /// Starts the task that proposes to `leader`.
-    pub fn new(leader: Raft<Types>) -> Batching {
+    pub fn new(leader: Raft) -> Batching {
         let (sender, mut waiting) = mpsc::unbounded_channel::<(Bytes, oneshot::Sender<()>)>();
         tokio::spawn(async move {
             let mut batch = Vec::new();
             while waiting.recv_many(&mut batch, usize::MAX).await > 0 {
                 let commands: Vec<&[u8]> = batch.iter().map(|(command, _)| &command[..]).collect();
-                leader.client_write(commands.concat().into()).await.expect("the leader takes proposals");
+                leader.client_write(Command(commands.concat().into())).await.expect("the leader takes proposals");
                 for (_, answer) in batch.drain(..) {
                     answer.send(()).expect("a client waits for its answer");
                 }
@@ -190,8 +243,11 @@ impl Handle for Batching {
 }
 
 /// Calls the other instances directly. Every replica owns its bytes: a follower's are copied here, as a socket would.
-#[derive(Clone, Default)]
-pub struct Network(Arc<OnceLock<Vec<Raft<Types>>>>);
+#[derive(Clone)]
+pub struct Network {
+    members: Arc<OnceLock<Vec<Raft>>>,
+    replication: Replication,
+}
 
 /// The way to one of them.
 pub struct Connection {
@@ -200,8 +256,8 @@ pub struct Connection {
 }
 
 impl Connection {
-    fn target(&self) -> &Raft<Types> {
-        &self.network.0.get().expect("nobody sends before all are started")[self.target as usize]
+    fn target(&self) -> &Raft {
+        &self.network.members.get().expect("nobody sends before all are started")[self.target as usize]
     }
 }
 
@@ -211,53 +267,80 @@ impl RaftNetworkFactory<Types> for Network {
     async fn new_client(&mut self, target: u64, _: &BasicNode) -> Connection {
         Connection { network: self.clone(), target }
     }
+
+    /// Each heartbeat is a stream of one request, for which a pipeline would needlessly spawn a task.
+    async fn new_heartbeat_client(&mut self, target: u64, _: &BasicNode) -> Connection {
+        Connection { network: Network { replication: Replication::Sequential, ..self.clone() }, target }
+    }
 }
 
-type Rpc<T, E = openraft::error::Infallible> = Result<T, RPCError<u64, BasicNode, RaftError<u64, E>>>;
+type Rpc<T> = Result<T, RPCError<Types>>;
 
-impl RaftNetwork<Types> for Connection {
-    async fn append_entries(
-        &mut self,
-        mut request: AppendEntriesRequest<Types>,
-        _: RPCOption,
-    ) -> Rpc<AppendEntriesResponse<u64>> {
-        for entry in &mut request.entries {
-            if let EntryPayload::Normal(command) = &mut entry.payload {
-                *command = Bytes::copy_from_slice(command);
+impl RaftNetworkV2<Types> for Connection {
+    type SnapshotData = Machine;
+
+    async fn append_entries(&mut self, request: AppendEntriesRequest<Types>, _: RPCOption) -> Rpc<AppendResult<Types>> {
+        self.target().append_entries(copy_commands(request)).await.map_err(stopped)
+    }
+
+    fn stream_append<'s, S>(
+        &'s mut self,
+        requests: S,
+        option: RPCOption,
+    ) -> BoxFuture<'s, Rpc<BoxStream<'s, Rpc<AppendResult<Types>>>>>
+    where
+        S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
+    {
+        match self.network.replication {
+            Replication::Sequential => stream_append_sequential(self, requests, option),
+            Replication::Pipelined => {
+                let responses = self.target().stream_append(requests.map(copy_commands)).map_err(stopped);
+                Box::pin(std::future::ready(Ok(responses.boxed())))
             }
         }
-        self.target().append_entries(request).await.map_err(|error| RemoteError::new(self.target, error).into())
     }
 
-    async fn install_snapshot(
+    async fn full_snapshot(
         &mut self,
-        request: InstallSnapshotRequest<Types>,
+        vote: VoteOf<Types>,
+        snapshot: Snapshot,
+        _: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _: RPCOption,
-    ) -> Rpc<InstallSnapshotResponse<u64>, InstallSnapshotError> {
-        self.target().install_snapshot(request).await.map_err(|error| RemoteError::new(self.target, error).into())
+    ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
+        self.target().install_full_snapshot(vote, snapshot).await.map_err(|error| Unreachable::new(&error).into())
     }
 
-    async fn vote(&mut self, request: VoteRequest<u64>, _: RPCOption) -> Rpc<VoteResponse<u64>> {
-        self.target().vote(request).await.map_err(|error| RemoteError::new(self.target, error).into())
+    async fn vote(&mut self, request: VoteRequest<Types>, _: RPCOption) -> Rpc<VoteResponse<Types>> {
+        self.target().vote(request).await.map_err(stopped)
     }
 }
 
-/// One instance's log and state machine.
+fn copy_commands(mut request: AppendEntriesRequest<Types>) -> AppendEntriesRequest<Types> {
+    for entry in &mut request.entries {
+        if let EntryPayload::Normal(command) = &mut entry.payload {
+            *command = Command::copy_from(&command.0);
+        }
+    }
+    request
+}
+
+/// A call fails only if its target has stopped.
+fn stopped(error: impl std::error::Error + 'static) -> RPCError<Types> {
+    Unreachable::new(&error).into()
+}
+
+/// One instance's log, in memory.
 #[derive(Clone, Default)]
-pub struct Store(Arc<Mutex<Stored>>);
+pub struct MemoryLog(Arc<Mutex<Stored>>);
 
 #[derive(Default)]
 struct Stored {
-    vote: Option<Vote<u64>>,
-    purged: Option<LogId<u64>>,
+    vote: Option<VoteOf<Types>>,
+    purged: Option<LogIdOf<Types>>,
     log: std::collections::VecDeque<Entry>,
-    machine: Machine,
-    applied: Option<LogId<u64>>,
-    membership: StoredMembership<u64, BasicNode>,
-    snapshot: Option<Snapshot<Types>>,
 }
 
-impl Store {
+impl MemoryLog {
     fn lock(&self) -> MutexGuard<'_, Stored> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -271,11 +354,15 @@ impl Stored {
     }
 }
 
-impl RaftLogReader<Types> for Store {
+impl RaftLogReader<Types> for MemoryLog {
+    async fn read_vote(&mut self) -> io::Result<Option<VoteOf<Types>>> {
+        Ok(self.lock().vote)
+    }
+
     async fn try_get_log_entries<B: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: B,
-    ) -> StorageResult<Vec<Entry>> {
+    ) -> io::Result<Vec<Entry>> {
         use std::ops::Bound::{Excluded, Included, Unbounded};
         let stored = self.lock();
         let first = match range.start_bound() {
@@ -292,46 +379,42 @@ impl RaftLogReader<Types> for Store {
     }
 }
 
-impl RaftLogStorage<Types> for Store {
-    type LogReader = Store;
+impl RaftLogStorage<Types> for MemoryLog {
+    type LogReader = MemoryLog;
 
-    async fn get_log_state(&mut self) -> StorageResult<LogState<Types>> {
+    async fn get_log_state(&mut self) -> io::Result<LogState<Types>> {
         let stored = self.lock();
         let last = stored.log.back().map(|entry| entry.log_id).or(stored.purged);
         Ok(LogState { last_purged_log_id: stored.purged, last_log_id: last })
     }
 
-    async fn get_log_reader(&mut self) -> Store {
+    async fn get_log_reader(&mut self) -> MemoryLog {
         self.clone()
     }
 
-    async fn save_vote(&mut self, vote: &Vote<u64>) -> StorageResult<()> {
+    async fn save_vote(&mut self, vote: &VoteOf<Types>) -> io::Result<()> {
         self.lock().vote = Some(*vote);
         Ok(())
     }
 
-    async fn read_vote(&mut self) -> StorageResult<Option<Vote<u64>>> {
-        Ok(self.lock().vote)
-    }
-
-    async fn append<I>(&mut self, entries: I, callback: LogFlushed<Types>) -> StorageResult<()>
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<Types>) -> io::Result<()>
     where
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
         self.lock().log.extend(entries);
-        callback.log_io_completed(Ok(()));
+        callback.io_completed(Ok(()));
         Ok(())
     }
 
-    async fn truncate(&mut self, from: LogId<u64>) -> StorageResult<()> {
+    async fn truncate_after(&mut self, last: Option<LogIdOf<Types>>) -> io::Result<()> {
         let mut stored = self.lock();
-        let place = stored.place(from.index);
+        let place = stored.place(last.next_index());
         stored.log.truncate(place);
         Ok(())
     }
 
-    async fn purge(&mut self, up_to: LogId<u64>) -> StorageResult<()> {
+    async fn purge(&mut self, up_to: LogIdOf<Types>) -> io::Result<()> {
         let mut stored = self.lock();
         let end = stored.place(up_to.index + 1);
         stored.log.drain(..end);
@@ -340,73 +423,74 @@ impl RaftLogStorage<Types> for Store {
     }
 }
 
-impl RaftStateMachine<Types> for Store {
-    type SnapshotBuilder = Store;
+/// One instance's state machine. A clone builds a snapshot, and shares it with the original.
+#[derive(Clone, Default)]
+pub struct StateMachine {
+    machine: Machine,
+    applied: Option<LogIdOf<Types>>,
+    membership: StoredMembershipOf<Types>,
+    snapshot: Arc<Mutex<Option<Snapshot>>>,
+}
 
-    async fn applied_state(&mut self) -> StorageResult<(Option<LogId<u64>>, StoredMembership<u64, BasicNode>)> {
-        let stored = self.lock();
-        Ok((stored.applied, stored.membership.clone()))
-    }
-
-    async fn apply<I>(&mut self, entries: I) -> StorageResult<Vec<()>>
-    where
-        I: IntoIterator<Item = Entry> + OptionalSend,
-        I::IntoIter: OptionalSend,
-    {
-        let mut stored = self.lock();
-        let mut answers = Vec::new();
-        for entry in entries {
-            stored.applied = Some(entry.log_id);
-            match entry.payload {
-                EntryPayload::Blank => {}
-                EntryPayload::Normal(command) => stored.machine.apply(&command),
-                EntryPayload::Membership(membership) => {
-                    stored.membership = StoredMembership::new(Some(entry.log_id), membership);
-                }
-            }
-            answers.push(());
-        }
-        Ok(answers)
-    }
-
-    async fn get_snapshot_builder(&mut self) -> Store {
-        self.clone()
-    }
-
-    async fn begin_receiving_snapshot(&mut self) -> StorageResult<Box<Cursor<Vec<u8>>>> {
-        Ok(Box::default())
-    }
-
-    async fn install_snapshot(
-        &mut self,
-        meta: &SnapshotMeta<u64, BasicNode>,
-        snapshot: Box<Cursor<Vec<u8>>>,
-    ) -> StorageResult<()> {
-        let mut stored = self.lock();
-        let (words, _) = snapshot.get_ref().as_chunks::<8>();
-        stored.machine = Machine { count: u64::from_le_bytes(words[0]), checksum: u64::from_le_bytes(words[1]) };
-        stored.applied = meta.last_log_id;
-        stored.membership = meta.last_membership.clone();
-        Ok(())
-    }
-
-    async fn get_current_snapshot(&mut self) -> StorageResult<Option<Snapshot<Types>>> {
-        Ok(self.lock().snapshot.clone())
+impl StateMachine {
+    fn snapshot(&self) -> MutexGuard<'_, Option<Snapshot>> {
+        self.snapshot.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl RaftSnapshotBuilder<Types> for Store {
+impl RaftStateMachine<Types> for StateMachine {
+    type SnapshotData = Machine;
+    type SnapshotBuilder = StateMachine;
+
+    async fn applied_state(&mut self) -> io::Result<(Option<LogIdOf<Types>>, StoredMembershipOf<Types>)> {
+        Ok((self.applied, self.membership.clone()))
+    }
+
+    async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
+    where
+        S: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + OptionalSend,
+    {
+        while let Some((entry, responder)) = entries.try_next().await? {
+            self.applied = Some(entry.log_id);
+            match entry.payload {
+                EntryPayload::Blank => {}
+                EntryPayload::Normal(command) => self.machine.apply(&command.0),
+                EntryPayload::Membership(membership) => {
+                    self.membership = StoredMembership::new(Some(entry.log_id), membership);
+                }
+            }
+            if let Some(responder) = responder {
+                responder.send(());
+            }
+        }
+        Ok(())
+    }
+
+    async fn get_snapshot_builder(&mut self) -> StateMachine {
+        self.clone()
+    }
+
+    async fn install_snapshot(&mut self, meta: &SnapshotMetaOf<Types>, snapshot: Machine) -> io::Result<()> {
+        *self.snapshot() = Some(Snapshot { meta: meta.clone(), snapshot });
+        self.machine = snapshot;
+        self.applied = meta.last_log_id;
+        self.membership = meta.last_membership.clone();
+        Ok(())
+    }
+
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
+        Ok(self.snapshot().clone())
+    }
+}
+
+impl RaftSnapshotBuilder<Types> for StateMachine {
+    type SnapshotData = Machine;
+
     /// Sixteen bytes: what lets the log be cut is as cheap as it can be.
-    async fn build_snapshot(&mut self) -> StorageResult<Snapshot<Types>> {
-        let mut stored = self.lock();
-        let meta = SnapshotMeta {
-            last_log_id: stored.applied,
-            last_membership: stored.membership.clone(),
-            snapshot_id: stored.machine.count.to_string(),
-        };
-        let state = [stored.machine.count.to_le_bytes(), stored.machine.checksum.to_le_bytes()].concat();
-        let snapshot = Snapshot { meta, snapshot: Box::new(Cursor::new(state)) };
-        stored.snapshot = Some(snapshot.clone());
+    async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
+        let meta = SnapshotMeta { last_log_id: self.applied, last_membership: self.membership.clone() };
+        let snapshot = Snapshot { meta, snapshot: self.machine };
+        *self.snapshot() = Some(snapshot.clone());
         Ok(snapshot)
     }
 }
