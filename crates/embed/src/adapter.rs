@@ -17,7 +17,7 @@ use kontiki_engine::{
     NewGroup, NotCreated, NotTaken, Progress, ReceiveJob, ScrubStateJob, ScrubbedState, SnapshotSource,
     StateMachine as EngineMachine,
 };
-use kontiki_raft::{Configuration, Exclusion, GroupId, Index, Leadership, LogPosition, ReadId, SnapshotMeta};
+use kontiki_raft::{Configuration, Exclusion, GroupId, Index, Leadership, LogPosition, NodeId, ReadId, SnapshotMeta};
 
 use crate::adapter::checkpoints::{Capture, Retry};
 use crate::adapter::common::{Common, Signal};
@@ -27,9 +27,11 @@ use crate::adapter::reading::{Parts, Saved, check_part};
 use crate::adapter::receiving::Receiving;
 use crate::adapter::running::submit;
 use crate::batch::{BatchMachine, Failure};
-use crate::call_error::CallError;
+use crate::call_error::{CallError, Cause};
 use crate::conflict::Conflict;
+use crate::digests::{Comparison, Divergence};
 use crate::entry::{self, Request};
+use crate::error::StartError;
 use crate::reads::Reads;
 use crate::remote::{Answer, Question};
 use crate::replica::Replica;
@@ -42,7 +44,7 @@ use crate::waiting::lock;
 mod checkpoints;
 pub mod common;
 pub mod family;
-mod opening;
+pub mod opening;
 mod reading;
 mod receiving;
 pub mod running;
@@ -50,8 +52,6 @@ mod stream;
 #[cfg(test)]
 mod tests;
 
-/// A checkpoint never begins before this many bytes of commands, so that small states are not saved all the time.
-const CHECKPOINT_BYTES_MIN: u64 = 4 << 20;
 /// After more bytes of commands, a state may be too large to keep copies of thousands in memory.
 const SHARED_UNSAVED_MAX: u64 = 256 << 10;
 /// What an applied command counts in addition to its length.
@@ -86,7 +86,7 @@ struct Work<M> {
     /// The last entry that a durable state machine was given since its state was opened or replaced.
     handed: Option<LogPosition>,
     /// Batches of reads that are being confirmed. There are seldom more than two.
-    batches: Vec<(ReadId, Reads<M>)>,
+    batches: Vec<(ReadId, Reads<State<M>>)>,
     /// Where the search for damage continues. The adapter drops it when there is another file.
     scrub: Option<Arc<Mutex<Option<Checkpoint>>>>,
     born: Option<Born<M>>,
@@ -139,11 +139,30 @@ impl<M: BatchMachine> Adapter<M> {
         let Found { state, saved, origin } = found;
         let SnapshotMeta { position, configuration } = &saved.meta;
         let members = if configuration.voters.is_empty() { founders } else { Arc::clone(configuration) };
-        let replica = Arc::new(Replica::new(group, members, state, position.index));
+        let replica = Arc::new(Replica::new(group, members, TaskQueue::Idle(state), position.index));
         common.replicas.insert(Arc::clone(&replica));
-        let (lost, has_imported) = (origin == Origin::Lost, M::DURABLE && origin == Origin::Checkpoint);
+        if let Some(divergence) = common.divergences.of(group) {
+            replica.show_divergence(|| Some(divergence));
+        }
+        let (lost, has_imported) = (origin == Origin::Lost, common.is_durable() && origin == Origin::Checkpoint);
         let work = (lost || has_imported).then(|| Box::new(Work { lost, has_imported, ..Work::default() }));
         Adapter { saved, work, ..Adapter::new(Arc::clone(common), replica) }
+    }
+
+    /// The adapter of a group whose state could not be opened. It is added to the node's groups as a failed replica.
+    pub fn failed(
+        common: &Arc<Common<M>>,
+        group: GroupId,
+        founders: Arc<Configuration>,
+        error: StartError,
+    ) -> Adapter<M> {
+        let reason = format!("{error}. The other groups keep running; fix the cause and restart this node");
+        tracing::error!(group = group.0, "{reason}");
+        let replica = Arc::new(Replica::new(group, founders, TaskQueue::Closed, Index(0)));
+        replica.fail(reason, Cause::new(error));
+        common.replicas.insert(Arc::clone(&replica));
+        common.replicas.fail(group);
+        Adapter::new(Arc::clone(common), replica)
     }
 
     /// An adapter without a checkpoint.
@@ -151,8 +170,7 @@ impl<M: BatchMachine> Adapter<M> {
         Adapter { common, replica, saved: Saved::default(), unsaved: 0, work: None }
     }
 
-    #[cfg(feature = "simulator")]
-    pub fn replica(&self) -> &Replica<M> {
+    pub fn replica(&self) -> &Arc<Replica<M>> {
         &self.replica
     }
 
@@ -161,8 +179,26 @@ impl<M: BatchMachine> Adapter<M> {
         if self.replica.status().excluded && self.common.is_member(self.group(), &configuration) {
             self.replica.include(index);
         }
+        if self.common.divergences.is_resolved_by(self.group(), index, &configuration) {
+            self.common.divergences.remove(self.group());
+            self.publish_divergence();
+        }
         self.replica.set_configuration(configuration);
         self.common.has_other_members.store(true, Relaxed);
+    }
+
+    /// This replica's digests have been compared with those of another member.
+    fn note_comparison(&self, member: NodeId, comparison: Comparison) {
+        let Some(index) = comparison.difference else { return };
+        if self.common.divergences.add(self.group(), Divergence { index, member }, self.replica.status().committed) {
+            self.publish_divergence();
+        }
+    }
+
+    fn publish_divergence(&self) {
+        let common = Arc::clone(&self.common);
+        let replica = Arc::clone(&self.replica);
+        self.common.machines.workers.run(Box::new(move || common.publish_divergence(&replica)));
     }
 
     fn work(&mut self) -> &mut Work<M> {
@@ -182,6 +218,17 @@ impl<M: BatchMachine> Adapter<M> {
         submit(&self.common, &self.replica, Task::Change(Box::new(move |state| change(&common, &replica, state))));
     }
 
+    /// Adds a task that drops the state, and makes a new one in its directory.
+    fn replace(&self, make: impl FnOnce(&Arc<Common<M>>, &Replica<M>) -> Result<State<M>, Failure> + Send + 'static) {
+        let common = Arc::clone(&self.common);
+        let replica = Arc::clone(&self.replica);
+        let replace = move |old| {
+            drop(old);
+            make(&common, &replica)
+        };
+        submit(&self.common, &self.replica, Task::Replace(Box::new(replace)));
+    }
+
     fn hand_out(&mut self, entries: Vec<Committed>) {
         let commands = entries.iter().filter_map(|entry| entry.command.as_ref());
         let bytes = commands.map(|command| command.len() as u64 + COMMAND_OVERHEAD).sum::<u64>();
@@ -189,7 +236,7 @@ impl<M: BatchMachine> Adapter<M> {
         let Some(last) = entries.last() else { return };
         // Raft's own entries are all that most of many groups ever get. An idle task queue stays idle, unless a local
         // read comes.
-        if bytes == 0 && !M::DURABLE && lock(&self.replica.task_queue).state().is_some() {
+        if bytes == 0 && !self.common.is_durable() && lock(&self.replica.task_queue).state().is_some() {
             self.replica.note_applied(last.index, 0, Vec::new());
         } else {
             submit(&self.common, &self.replica, Task::Apply(entries, bytes));
@@ -206,7 +253,7 @@ impl<M: BatchMachine> EngineMachine for Adapter<M> {
     }
 
     fn apply(&mut self, mut entries: Vec<Committed>) -> Result<(), MachineError> {
-        if let Some(last) = entries.last().filter(|_| M::DURABLE) {
+        if let Some(last) = entries.last().filter(|_| self.common.is_durable()) {
             self.work().handed = Some(LogPosition { term: last.term, index: last.index });
         }
         let mut place = 0;
@@ -236,7 +283,7 @@ impl<M: BatchMachine> EngineMachine for Adapter<M> {
     fn takes_entries(&self) -> bool {
         let has_room = |task_queue: &TaskQueue<M>| !task_queue.is_full() && !matches!(task_queue, TaskQueue::Closed);
         // The removal of a durable state machine waits until it is idle.
-        let is_leaving = M::DURABLE && self.replica.is_closed();
+        let is_leaving = self.common.is_durable() && self.replica.is_closed();
         !is_leaving
             && self.work.as_ref().is_none_or(|work| work.capture.is_none())
             && has_room(&lock(&self.replica.task_queue))
@@ -249,14 +296,14 @@ impl<M: BatchMachine> EngineMachine for Adapter<M> {
     /// A checkpoint writes the whole state. If the log may grow as large as the state, the disk writes at most twice as
     /// much as the commands need. That of a durable state machine is only a note.
     fn wants_checkpoint(&self) -> bool {
-        self.unsaved >= self.saved.bytes.max(CHECKPOINT_BYTES_MIN)
+        self.unsaved >= self.saved.bytes.max(self.common.machines.limits.checkpoint_bytes)
             || self.work.as_ref().is_some_and(|work| work.wants_checkpoint())
             || self.replica.wants_checkpoint()
     }
 
     /// The size of the state is not known, but it seldom grows by more than its commands.
     fn shares_checkpoints(&self) -> bool {
-        !M::DURABLE && self.saved.bytes <= SMALL_BYTES as u64 && self.unsaved <= SHARED_UNSAVED_MAX
+        !self.common.is_durable() && self.saved.bytes <= SMALL_BYTES as u64 && self.unsaved <= SHARED_UNSAVED_MAX
     }
 
     fn begin_checkpoint(
@@ -274,7 +321,7 @@ impl<M: BatchMachine> EngineMachine for Adapter<M> {
     }
 
     fn snapshot(&mut self) -> Result<(SnapshotMeta, Box<dyn SnapshotSource>), MachineError> {
-        if M::DURABLE {
+        if self.common.is_durable() {
             return Ok(self.stream());
         }
         let opened = Parts::open(&self.common.states, self.group(), self.saved.meta.position.index);
@@ -290,8 +337,7 @@ impl<M: BatchMachine> EngineMachine for Adapter<M> {
         self.abandon_checkpoint();
         // What is damaged in a bundle is ignored, until the next checkpoint replaces it.
         self.common.states.remove_file(self.group(), &self.common.states.path(self.group()))?;
-        self.change(|common, replica, old| {
-            drop(old);
+        self.replace(|common, replica| {
             replica.note_applied(Index(0), 0, Vec::new());
             common.new_state(replica.id)
         });
@@ -301,7 +347,7 @@ impl<M: BatchMachine> EngineMachine for Adapter<M> {
     }
 
     fn scrub_job(&mut self) -> Option<ScrubStateJob> {
-        if M::DURABLE || self.saved.meta.position == LogPosition::START {
+        if self.common.is_durable() || self.saved.meta.position == LogPosition::START {
             return None;
         }
         let (common, group, saved) = (Arc::clone(&self.common), self.group(), self.saved.meta.position.index);
@@ -415,7 +461,9 @@ impl<M: BatchMachine> EngineMachine for Adapter<M> {
         let answer = match Question::decode(body) {
             None => return Bytes::new(),
             Some(Question::Digests(member, digests)) => {
-                Answer::Compared(self.common.member, self.replica.compare(member, digests))
+                let comparison = self.replica.compare(digests);
+                self.note_comparison(member, comparison);
+                Answer::Compared(self.common.member, comparison)
             }
             Some(Question::Change(id, change)) => self.common.remote_changes.look_up_or_add(id).unwrap_or_else(|| {
                 self.common.signal(self.group(), Signal::Change(id, change));
@@ -427,7 +475,10 @@ impl<M: BatchMachine> EngineMachine for Adapter<M> {
 
     fn answered(&mut self, id: u64, body: Option<Bytes>) {
         match body.as_deref().and_then(Answer::decode) {
-            Some(Answer::Compared(leader, comparison)) => self.replica.compared(leader, comparison),
+            Some(Answer::Compared(leader, comparison)) => {
+                self.replica.compared(comparison);
+                self.note_comparison(leader, comparison);
+            }
             Some(_) | None => self.common.proposals.answer([(id, body.ok_or(CallError::Unavailable))]),
         }
     }
@@ -477,10 +528,12 @@ impl<M: BatchMachine> EngineMachine for Adapter<M> {
         self.take_new_groups()
     }
 
-    /// A split that waits needs this replica's log, and files must not be deleted while the state machine writes them.
+    /// A split that waits needs this replica's log, and files must not be deleted while they are in use.
     fn may_be_removed(&self) -> bool {
-        let is_writing = M::DURABLE && lock(&self.replica.task_queue).is_busy();
-        !is_writing && self.work.as_ref().is_none_or(|work| work.born.is_none())
+        let is_writing = self.common.is_durable() && lock(&self.replica.task_queue).is_busy();
+        !is_writing
+            && !self.common.views.are_open(self.group())
+            && self.work.as_ref().is_none_or(|work| work.born.is_none())
     }
 
     fn created(&mut self, result: Result<(), NotCreated>) {
@@ -493,11 +546,11 @@ impl<M: BatchMachine> EngineMachine for Adapter<M> {
         let request = common.states.request(replica.id, None);
         Some(Box::new(move || {
             replica.close_task_queue();
-            let cleared = common.clear_machine(replica.id);
-            cleared.map_err(|error| MachineError { group: replica.id.0, reason: error.to_string(), damaged: false })?;
+            common.clear_removed_machine(replica.id);
             common.states.complete_removal(replica.id, &request)?;
-            let caller = common.replicas.remove(replica.id);
-            common.proposals.answer(caller.map(|token| (token, Ok(Bytes::new()))));
+            common.divergences.remove(replica.id);
+            common.divergences.save();
+            common.replicas.remove(replica.id);
             Ok(None)
         }))
     }

@@ -10,8 +10,11 @@ use kontiki_raft::{GroupId, NodeId};
 use kontiki_tls::{Acceptor, Connector};
 use kontiki_world::{Disk, RealClock, RealDisk, RealEntropy, SimDisk, entropy};
 
+use crate::adapter::common::Kind;
 use crate::batch::BatchMachine;
 use crate::error::StartError;
+use crate::interrupt::Interrupt;
+use crate::limits::Limits;
 use crate::network::Network;
 use crate::settings::Settings;
 use crate::storage::{Environment, Plan};
@@ -48,8 +51,10 @@ pub struct Builder<M> {
     expected_groups: usize,
     joins: bool,
     forced: bool,
-    pub(crate) imports: BTreeMap<GroupId, PathBuf>,
+    imports: BTreeMap<GroupId, PathBuf>,
     pub(crate) settings: Settings,
+    pub(crate) limits: Limits,
+    pub(crate) kind: Kind,
     machine: PhantomData<fn() -> M>,
 }
 
@@ -83,6 +88,8 @@ impl<M: BatchMachine> Builder<M> {
             forced: false,
             imports: BTreeMap::new(),
             settings: Settings::default(),
+            limits: Limits::default(),
+            kind: Kind::of::<M>(),
             machine: PhantomData,
         }
     }
@@ -180,7 +187,11 @@ impl<M: BatchMachine> Builder<M> {
 
     /// Initializes a group from a file written by [`Group::export`](crate::Group::export). This bootstraps a new
     /// cluster: the node needs an empty data directory, and is initially the only member. Other nodes then
-    /// [join](Builder::join) it. Omit this call on later starts.
+    /// [join](Builder::join) it.
+    ///
+    /// The import is atomic: if it is interrupted, the node refuses to start until you repeat it. Once it has finished,
+    /// the call has no effect, even if the file is gone; only a different export is an error. Log indexes continue above
+    /// those of the old cluster, at the current time in microseconds.
     pub fn import(mut self, group: GroupId, export: impl Into<PathBuf>) -> Self {
         self.imports.insert(group, export.into());
         self
@@ -200,9 +211,16 @@ impl<M: BatchMachine> Builder<M> {
         self
     }
 
+    /// Sets the limits for checkpoints, the retained log, sessions, threads and shutdown.
+    pub fn limits(mut self, limits: Limits) -> Self {
+        self.limits = limits;
+        self
+    }
+
     /// Checks everything that can be wrong without looking at disks and sockets.
     pub(crate) fn plan(&self) -> Result<Plan, StartError> {
         self.settings.check()?;
+        self.limits.check()?;
         let me = self.member;
         let wrong = |text: String| Err(StartError::Settings(text));
         if me.0 == 0 {
@@ -233,22 +251,22 @@ impl<M: BatchMachine> Builder<M> {
         if self.joins && others.is_empty() {
             return wrong(format!("{me} has no cluster to join: list the existing members with Builder::peer"));
         }
-        if !self.imports.is_empty() && (self.joins || self.forced || !others.is_empty()) {
-            return wrong(format!(
-                "Builder::import bootstraps a new single-node cluster: start {me} without other members, then start \
-                 the others with Builder::join and add them to the group"
-            ));
-        }
+        let mut engine = self.settings.engine(self.groups.len().max(self.expected_groups));
+        engine.trailing_entries = self.limits.retained_entries;
+        engine.trailing_bytes = self.limits.retained_bytes;
         let founders = if self.joins { Vec::new() } else { others.into_iter().chain([me]).collect() };
         Ok(Plan {
             cluster: self.cluster,
             member: me,
             founders,
             groups: self.groups.iter().copied().filter(|group| !self.imports.contains_key(group)).collect(),
-            engine: self.settings.engine(self.groups.len().max(self.expected_groups)),
+            engine,
             sleep_after: self.settings.sleep_after,
             incarnation: None,
             force_new_cluster: self.forced,
+            imports: self.imports.clone(),
+            kind: self.kind,
+            limits: self.limits,
         })
     }
 
@@ -281,7 +299,7 @@ impl<M: BatchMachine> Builder<M> {
     }
 
     /// Where the data is.
-    pub(crate) fn environment(&self, workers: Arc<dyn Workers>) -> Result<Environment, StartError> {
+    pub(crate) fn environment(&self, new_pool: impl Fn() -> Arc<dyn Workers>) -> Result<Environment, StartError> {
         let (disk, dir, log): (Arc<dyn Disk>, _, _) = match &self.storage {
             None => {
                 return Err(StartError::Settings(format!(
@@ -305,7 +323,18 @@ impl<M: BatchMachine> Builder<M> {
         };
         let (clock, entropy) = (Arc::new(RealClock::default()), Arc::new(RealEntropy));
         let has_real_files = matches!(self.storage, Some(Storage::Directory(_)));
-        Ok(Environment { disk, dir, log, clock, entropy, workers, has_real_files })
+        Ok(Environment {
+            disk,
+            dir,
+            log,
+            clock,
+            entropy,
+            workers: new_pool(),
+            readers: new_pool(),
+            stopping: Interrupt::default(),
+            export_disk: None,
+            has_real_files,
+        })
     }
 }
 
@@ -334,7 +363,7 @@ mod tests {
 
     #[track_caller]
     fn refused(builder: Builder<Log>, words: &str) {
-        let Err(error) = builder.plan().and_then(|_| builder.environment(Arc::new(Inline))) else {
+        let Err(error) = builder.plan().and_then(|_| builder.environment(|| Arc::new(Inline))) else {
             panic!("this should be refused")
         };
         assert!(error.to_string().contains(words), "{error}");
@@ -353,7 +382,8 @@ mod tests {
         refused(builder(1).network(&network).listen("a:1"), "use only one");
         refused(builder(3).network(&network), "n3 is not listed in Network::new");
         refused(builder(1).join(), "no cluster to join");
-        refused(builder(1).network(&network).import(GroupId(1), "backup"), "bootstraps a new single-node cluster");
+        refused(builder(1).limits(Limits::default().threads(0)), "Limits::threads is 0");
+        refused(builder(1).limits(Limits::default().sessions(0)), "Limits::sessions is 0");
     }
 
     #[test]

@@ -2,26 +2,29 @@
 
 mod export;
 mod membership;
+mod reading;
 pub mod report;
 mod sessions;
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use kontiki_engine::Event;
 use kontiki_raft::{Exclusion, GroupId, Index};
 
-use crate::adapter::running::submit_at_once;
+use crate::adapter::running::is_running;
 use crate::batch::BatchMachine;
 use crate::call_error::CallError;
 use crate::conflict::Conflict;
 use crate::context::NodeContext;
 use crate::entry::{self, COMMAND_BYTES_MAX, Proposer, Request};
-use crate::reads;
 use crate::replica::{Members, Replica, Status};
-use crate::task_queue::Task;
 use crate::waiting::lock;
+
+/// Longer timeouts would overflow the clocks.
+const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);
 
 /// Makes calls to one group of a node.
 pub struct Caller<M: BatchMachine> {
@@ -29,6 +32,7 @@ pub struct Caller<M: BatchMachine> {
     id: GroupId,
     /// True if changes of the members are passed on to the leader.
     pub asks_leader: bool,
+    timeout: Duration,
     /// Looked up at the first call for which the node has the group.
     replica: OnceLock<Arc<Replica<M>>>,
 }
@@ -47,7 +51,16 @@ impl<M: BatchMachine> fmt::Debug for Caller<M> {
 
 impl<M: BatchMachine> Caller<M> {
     pub fn new(context: Arc<NodeContext<M>>, id: GroupId) -> Caller<M> {
-        Caller { context, id, asks_leader: false, replica: OnceLock::new() }
+        Caller { timeout: context.settings.request_timeout, context, id, asks_leader: false, replica: OnceLock::new() }
+    }
+
+    pub fn with_timeout(&self, timeout: Duration) -> Caller<M> {
+        Caller { timeout: timeout.min(TIMEOUT_MAX), ..self.clone() }
+    }
+
+    /// When a call that begins now must end.
+    pub fn deadline(&self) -> Duration {
+        self.context.clock.now() + self.timeout
     }
 
     pub fn id(&self) -> GroupId {
@@ -65,19 +78,20 @@ impl<M: BatchMachine> Caller<M> {
     }
 
     pub fn sibling(&self, id: GroupId) -> Caller<M> {
-        Caller::new(Arc::clone(&self.context), id)
+        Caller { timeout: self.timeout, ..Caller::new(Arc::clone(&self.context), id) }
     }
 
-    async fn execute(&self, request: Request<'_>) -> Result<Bytes, CallError> {
+    pub async fn execute(&self, request: Request<'_>) -> Result<Bytes, CallError> {
+        let deadline = self.deadline();
         self.until_created().await;
         self.admit(request)?;
         let propose = |token| self.post(token, request);
-        self.context.call(request.bytes().len(), propose).await
+        self.context.call(deadline, request.bytes().len(), propose).await
     }
 
     /// Checks that this member can take a request now.
     pub fn admit(&self, request: Request<'_>) -> Result<(), CallError> {
-        let (context, replica, bytes) = (&*self.context, self.member_replica()?, request.bytes().len());
+        let (context, replica, bytes) = (&*self.context, self.awaitable_replica()?, request.bytes().len());
         if bytes > COMMAND_BYTES_MAX {
             return Err(CallError::TooLarge { bytes, limit: COMMAND_BYTES_MAX });
         }
@@ -94,55 +108,6 @@ impl<M: BatchMachine> Caller<M> {
         self.context.post(Event::Propose { group: self.id, payload })
     }
 
-    pub async fn read<T: Send + 'static>(&self, read: impl FnOnce(&M) -> T + Send + 'static) -> Result<T, CallError> {
-        self.until_created().await;
-        let (context, replica) = (&*self.context, self.readable_replica()?);
-        let deadline = context.deadline();
-        let mut asked = replica.reads.add(read)?;
-        context.post(Event::Read(self.id))?;
-        self.read_result(context.until(deadline, asked.result()).await)
-    }
-
-    pub async fn read_apart<V: Send + 'static, T: Send + 'static>(
-        &self,
-        view: impl FnOnce(&M) -> V + Send + 'static,
-        read: impl FnOnce(V) -> T + Send + 'static,
-    ) -> Result<T, CallError> {
-        let view = self.read(view).await?;
-        self.context.on_worker(move || reads::guarded(|| read(view))).await?
-    }
-
-    pub async fn read_local<T: Send + 'static>(
-        &self,
-        read: impl FnOnce(&M) -> T + Send + 'static,
-    ) -> Result<T, CallError> {
-        self.until_created().await;
-        let (context, replica) = (&*self.context, self.readable_replica()?);
-        if context.has_stopped() {
-            return Err(CallError::Stopped);
-        }
-        if replica.status().repairing {
-            return Err(CallError::Unavailable);
-        }
-        let (reads, result) = reads::alone(read);
-        submit_at_once(&context.common, replica, Task::Read(reads));
-        self.read_result(context.until(context.deadline(), result).await.map(Result::ok))
-    }
-
-    fn readable_replica(&self) -> Result<&Arc<Replica<M>>, CallError> {
-        let replica = self.member_replica()?;
-        if lock(&replica.task_queue).has_too_many_reads() { Err(CallError::Overloaded) } else { Ok(replica) }
-    }
-
-    /// The outer `None` means that time is up, and the inner one that the read was dropped.
-    fn read_result<T>(&self, result: Option<Option<Result<T, CallError>>>) -> Result<T, CallError> {
-        match result {
-            Some(Some(result)) => result,
-            Some(None) => self.member_replica().and(Err(CallError::Stopped)),
-            None => self.member_replica().and(Err(CallError::Unavailable)),
-        }
-    }
-
     pub fn status(&self) -> Result<Status, CallError> {
         self.replica().map(|replica| replica.status())
     }
@@ -157,12 +122,23 @@ impl<M: BatchMachine> Caller<M> {
 
     pub async fn checkpoint(&self) -> Result<Index, CallError> {
         self.until_created().await;
-        let (context, replica) = (&*self.context, self.member_replica()?);
+        let (context, replica) = (&*self.context, self.awaitable_replica()?);
         let ask = |token| {
             replica.ask_for_checkpoint(token);
             context.post(Event::Read(self.id))
         };
-        context.call(0, ask).await.map(|mut index| Index(index.get_u64_le()))
+        let mut index = context.call(self.deadline(), 0, ask).await.map_err(CallError::idempotent)?;
+        Ok(Index(index.get_u64_le()))
+    }
+
+    pub async fn dismiss_divergence(&self) -> Result<(), CallError> {
+        let replica = Arc::clone(self.replica()?);
+        let common = Arc::clone(&self.context.common);
+        let dismiss = move || {
+            common.divergences.remove(replica.id);
+            common.publish_divergence(&replica);
+        };
+        self.context.until(self.deadline(), self.context.on_worker(dismiss)).await.unwrap_or(Err(CallError::Unresolved))
     }
 
     /// Waits while this node creates the group. The state of a parent shows a split before the new group is on the disk.
@@ -170,7 +146,7 @@ impl<M: BatchMachine> Caller<M> {
         if self.replica().is_err() && !self.context.has_stopped() {
             // In a box, because every call would otherwise carry this rare future.
             let released = self.context.common.replicas.until_released(self.id);
-            Box::pin(self.context.until(self.context.deadline(), released)).await;
+            Box::pin(self.context.until(self.deadline(), released)).await;
         }
     }
 
@@ -178,6 +154,12 @@ impl<M: BatchMachine> Caller<M> {
         let look_up = || self.context.common.replicas.get(self.id).map(|replica| self.replica.get_or_init(|| replica));
         let replica = self.replica.get().or_else(look_up).filter(|replica| !replica.is_closed());
         replica.ok_or(CallError::UnknownGroup { group: self.id })
+    }
+
+    /// The group, for a call that waits for its state machine.
+    pub fn awaitable_replica(&self) -> Result<&Arc<Replica<M>>, CallError> {
+        let replica = self.member_replica()?;
+        if is_running(replica) { Err(CallError::Reentrant) } else { Ok(replica) }
     }
 
     /// The group, if this node is a member of it that works.

@@ -270,6 +270,14 @@ impl Reader {
         self.bytes
     }
 
+    /// The checksum of the whole file, as its last block states it. The rest of the file is not read.
+    pub fn stated_checksum(&self) -> Result<u32, Problem> {
+        let mut sum = [0; 4];
+        let offset = self.bytes - sum.len() as u64; // the magic number alone is longer
+        self.file.read_exact_at(&mut sum, offset).map_err(|error| Problem::Unreadable(offset, error))?;
+        Ok(u32::from_le_bytes(sum))
+    }
+
     /// The content of the next block. `None` after the last one.
     pub fn next_block(&mut self) -> Result<Option<Bytes>, Problem> {
         let block = self.next_raw()?.map(|raw| raw.slice(HEAD_BYTES..));
@@ -361,4 +369,29 @@ pub fn replace(disk: &dyn Disk, path: &Path, write: impl FnOnce(&mut Writer) -> 
     let bytes = writer.finish()?;
     give_name(disk, &new, path)?;
     Ok(bytes)
+}
+
+/// Replaces a file with one that has a block of numbers for each row.
+pub fn write_rows<const N: usize>(
+    disk: &dyn Disk,
+    path: &Path,
+    mut rows: impl Iterator<Item = [u64; N]>,
+) -> io::Result<()> {
+    replace(disk, path, |writer| {
+        rows.try_for_each(|row| writer.write_block(row.map(u64::to_le_bytes).as_flattened()))
+    })?;
+    Ok(())
+}
+
+/// Reads what [`write_rows`] has written. A missing file has no rows.
+pub fn read_rows<const N: usize>(disk: &dyn Disk, path: &Path) -> Result<Vec<[u64; N]>, Problem> {
+    let mut rows = Vec::new();
+    let Some(mut reader) = Reader::open(disk, path)? else { return Ok(rows) };
+    while let Some(mut block) = reader.next_block()? {
+        if block.len() != size_of::<[u64; N]>() {
+            return Err(Problem::Damaged(0));
+        }
+        rows.push(std::array::from_fn(|_| block.get_u64_le()));
+    }
+    Ok(rows)
 }

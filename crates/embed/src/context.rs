@@ -117,10 +117,10 @@ impl<M: BatchMachine> NodeContext<M> {
     /// Sends a request of `bytes` bytes, and waits for its result. `send` gets the token of the caller.
     pub async fn call(
         &self,
+        deadline: Duration,
         bytes: usize,
         send: impl FnOnce(u64) -> Result<(), CallError>,
     ) -> Result<Bytes, CallError> {
-        let deadline = self.deadline();
         // The caller waits before it sends, because the result can come before `send` returns.
         let mut expected = self.common.proposals.expect(bytes)?;
         send(expected.token())?;
@@ -154,11 +154,14 @@ impl<M: BatchMachine> NodeContext<M> {
         self.stopped.store(true, Relaxed);
         // The inbox closes first. A read is added before it is posted, so either its post fails, or it is dropped below.
         self.inbox.close();
+        // Only now, because the engine would take an interrupted checkpoint for a disk failure.
+        self.common.machines.stopping.raise();
         self.common.proposals.stop();
         self.common.changes.stop();
         for replica in self.common.replicas.all() {
             replica.end_waiting();
         }
+        self.failure.send_modify(|_| ()); // wakes those who wait for any stop
     }
 
     /// The engine has stopped by itself.

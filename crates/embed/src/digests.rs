@@ -1,5 +1,5 @@
 //! Finds a state machine that is not deterministic. Each member keeps the digests of its last commands, and sends them to the leader,
-//! which compares them with its own. Nothing of this is stored.
+//! which compares them with its own. Only a [divergence](crate::divergences) is stored.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -15,7 +15,8 @@ const ASK_AGAIN: Duration = Duration::from_millis(100);
 
 /// Two members had different digests after the same command, so the state machine is not deterministic. Both keep
 /// running, because the library cannot tell which is correct. Fix the state machine, and replace the member whose state
-/// is wrong.
+/// is wrong. A node reports the divergence across restarts, until the other member is removed from the group or you call
+/// `Group::dismiss_divergence`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Divergence {

@@ -152,7 +152,29 @@ pub enum StartError {
     /// The log or another file cannot be used.
     #[error("{0}")]
     Storage(String),
+    /// An import into this data directory was interrupted, so its data is incomplete.
+    #[error(
+        "the import of group {} into {} did not finish: start the node with Builder::import again",
+        group.0,
+        dir.display()
+    )]
+    UnfinishedImport {
+        /// The data directory.
+        dir: PathBuf,
+        /// One of the groups that were being imported.
+        group: GroupId,
+    },
 }
+
+/// A node has stopped, but a state machine, a long read or the disk has not returned within
+/// [`Limits::shutdown_timeout`](crate::Limits::shutdown_timeout). No acknowledged command is lost if the process exits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the node has stopped, but a state machine, a long read or the disk is still busy: the data directory stays locked \
+     until that work ends or the process exits"
+)]
+#[non_exhaustive]
+pub struct ShutdownTimeout;
 
 /// Adds what was tried, and where, to an error of the operating system.
 pub(crate) fn io(action: &'static str, place: impl std::fmt::Display) -> impl FnOnce(io::Error) -> StartError {

@@ -4,12 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use bytes::{Buf as _, BufMut as _};
 use kontiki_log::Recovered;
 use kontiki_raft::GroupId;
 use kontiki_world::Disk;
 
-use crate::checked::{Problem, Reader, replace};
+use crate::checked::{read_rows, write_rows};
 use crate::error::{StartError, io};
 
 /// The file with the groups that were forced, each with the last index of its log before that.
@@ -37,7 +36,8 @@ pub fn groups_to_force(
             path.display()
         ))
     };
-    let Some(earlier) = read(disk, &path).map_err(unreadable)? else {
+    let earlier: BTreeSet<[u64; 2]> = read_rows(disk, &path).map_err(unreadable)?.into_iter().collect();
+    if earlier.is_empty() {
         if ends.clone().next().is_none() {
             return Err(StartError::Settings(format!(
                 "Builder::force_new_cluster requires the data of an existing member, but the member in {} has never \
@@ -48,30 +48,14 @@ pub fn groups_to_force(
         tracing::warn!(
             "Builder::force_new_cluster: this node is now the only member; never restart the former members"
         );
-        let written = replace(disk, &path, |writer| {
-            ends.clone().try_for_each(|(group, last)| {
-                let mut block = Vec::new();
-                [group.0, last].into_iter().for_each(|number| block.put_u64_le(number));
-                writer.write_block(&block)
-            })
-        });
+        let written = write_rows(disk, &path, ends.clone().map(|(group, last)| [group.0, last]));
         written.map_err(io("write", path.display()))?;
         return Ok(ends.map(|(group, _)| group).collect());
-    };
+    }
     tracing::warn!(
         "ignoring Builder::force_new_cluster because it was already applied at an earlier startup: remove the call. To \
          force a new cluster again, first start the node once without the call"
     );
     // Where the log has not grown, the node has ended before the change was on disk.
-    Ok(ends.filter(|end| earlier.contains(end)).map(|(group, _)| group).collect())
-}
-
-fn read(disk: &dyn Disk, path: &Path) -> Result<Option<BTreeSet<(GroupId, u64)>>, Problem> {
-    let Some(mut reader) = Reader::open(disk, path)? else { return Ok(None) };
-    let mut ends = BTreeSet::new();
-    while let Some(block) = reader.next_block()? {
-        let mut block = &block[..];
-        ends.extend(block.try_get_u64_le().ok().map(GroupId).zip(block.try_get_u64_le().ok()));
-    }
-    Ok(Some(ends))
+    Ok(ends.filter(|(group, last)| earlier.contains(&[group.0, *last])).map(|(group, _)| group).collect())
 }

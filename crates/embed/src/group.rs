@@ -3,6 +3,7 @@
 use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki_raft::{GroupId, Index, NodeId};
@@ -52,6 +53,13 @@ impl<M: BatchMachine> Group<M> {
         self.caller.id()
     }
 
+    /// Returns a handle whose calls use this timeout instead of
+    /// [`Settings::request_timeout`](crate::Settings::request_timeout).
+    #[must_use]
+    pub fn with_timeout(&self, timeout: Duration) -> Group<M> {
+        Group { caller: self.caller.with_timeout(timeout) }
+    }
+
     /// Executes a command on all members, and returns the result of [`StateMachine::apply`](crate::StateMachine::apply) on this one.
     ///
     /// You can call this on any member. A follower forwards the command to the leader. If there is no leader, the
@@ -93,7 +101,7 @@ impl<M: BatchMachine> Group<M> {
     /// [`Error::Unavailable`] if no quorum confirms in time that the state is current, or if this member is too far
     /// behind to apply the confirmed commands in time. [`Error::Rejected`] if `read` panics.
     pub async fn read<T: Send + 'static>(&self, read: impl FnOnce(&M) -> T + Send + 'static) -> Result<T, Error> {
-        Ok(self.caller.read(read).await?)
+        Ok(self.caller.read_state(self.caller.deadline(), |state| read(&state.machine)).await?)
     }
 
     /// Performs a long-running read that blocks neither commands nor other reads. `view` runs like the function passed
@@ -107,7 +115,7 @@ impl<M: BatchMachine> Group<M> {
         view: impl FnOnce(&M) -> V + Send + 'static,
         read: impl FnOnce(V) -> T + Send + 'static,
     ) -> Result<T, Error> {
-        Ok(self.caller.read_apart(view, read).await?)
+        Ok(self.caller.read_state_apart(|state| view(&state.machine), read).await?)
     }
 
     /// Reads the local replica without contacting other members. This works without a quorum, but the data **may be
@@ -117,7 +125,7 @@ impl<M: BatchMachine> Group<M> {
     /// # Errors
     /// [`Error::Unavailable`] while the replica is being repaired.
     pub async fn read_local<T: Send + 'static>(&self, read: impl FnOnce(&M) -> T + Send + 'static) -> Result<T, Error> {
-        Ok(self.caller.read_local(read).await?)
+        Ok(self.caller.read_local_state(self.caller.deadline(), |state| read(&state.machine)).await?)
     }
 
     /// Returns this member's view of the group. No other member is contacted, so the result may be stale.
@@ -284,6 +292,14 @@ impl<M: BatchMachine> Group<M> {
     /// Same as [`Group::read`], plus [`Error::Rejected`] if the file cannot be written.
     pub async fn export(&self, path: impl AsRef<Path>) -> Result<Index, Error> {
         Ok(self.caller.export(path).await?)
+    }
+
+    /// Stops reporting a [`Divergence`](crate::Divergence) on this node, once you have repaired the replicas.
+    ///
+    /// # Errors
+    /// If the node has stopped, or does not have the group.
+    pub async fn dismiss_divergence(&self) -> Result<(), Error> {
+        Ok(self.caller.dismiss_divergence().await?)
     }
 
     /// Watches for changes to the leader, the membership, the followers and the replication progress.

@@ -5,11 +5,10 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Mutex;
 
-use bytes::{Buf, BufMut};
 use kontiki_raft::{GroupId, Incarnation};
 use kontiki_world::Disk;
 
-use crate::checked::{Problem, Reader, replace};
+use crate::checked::{read_rows, write_rows};
 use crate::error::{StartError, io};
 use crate::waiting::lock;
 
@@ -22,21 +21,15 @@ pub struct Incarnations {
 
 impl Incarnations {
     pub fn open(disk: &dyn Disk, path: PathBuf, directory: Incarnation) -> Result<Incarnations, StartError> {
-        let read = || -> Result<_, Problem> {
-            let (mut reader, mut returned) = (Reader::open(disk, &path)?, BTreeMap::new());
-            while let Some(mut block) = reader.as_mut().map_or(Ok(None), Reader::next_block)? {
-                returned
-                    .extend(block.try_get_u64_le().map(GroupId).ok().zip(block.try_get_u64_le().map(Incarnation).ok()));
-            }
-            Ok(returned)
-        };
-        let returned = read().map_err(|problem| {
+        let rows = read_rows(disk, &path).map_err(|problem| {
             StartError::Storage(format!(
                 "{} {problem}: restore the file from a backup, or keep the directory and, if the other members have \
                  a quorum, replace this member with a new one",
                 path.display()
             ))
         })?;
+        let returned =
+            rows.into_iter().map(|[group, incarnation]| (GroupId(group), Incarnation(incarnation))).collect();
         Ok(Incarnations { directory, returned: Mutex::new(returned), path: Mutex::new(path) })
     }
 
@@ -52,13 +45,7 @@ impl Incarnations {
         let path = lock(&self.path);
         let mut returned = lock(&self.returned).clone();
         returned.insert(group, incarnation);
-        let written = replace(disk, &path, |writer| {
-            returned.iter().try_for_each(|(group, incarnation)| {
-                let mut block = Vec::new();
-                [group.0, incarnation.0].into_iter().for_each(|number| block.put_u64_le(number));
-                writer.write_block(&block)
-            })
-        });
+        let written = write_rows(disk, &path, returned.iter().map(|(group, incarnation)| [group.0, incarnation.0]));
         written.map_err(io("write", path.display()))?;
         *lock(&self.returned) = returned;
         Ok(())

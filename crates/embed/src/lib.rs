@@ -240,16 +240,19 @@ mod checked;
 mod conflict;
 mod context;
 mod digests;
+mod divergences;
 mod entry;
 mod error;
-mod export;
 mod forced;
 #[cfg(fuzzing)]
 #[doc(hidden)]
 pub mod fuzzing;
 mod group;
 mod identity;
+mod import;
 mod incarnations;
+mod interrupt;
+mod limits;
 mod machine;
 mod mark;
 mod metrics;
@@ -279,6 +282,7 @@ mod transport;
 #[cfg(feature = "serde")]
 mod typed;
 mod unused;
+mod views;
 mod waiting;
 mod workers;
 
@@ -289,11 +293,12 @@ pub use call_error::{CallError, Cause};
 pub use calls::report::{Follower, Report};
 pub use conflict::Conflict;
 pub use digests::Divergence;
-pub use error::{Error, StartError};
+pub use error::{Error, ShutdownTimeout, StartError};
 pub use group::{Group, Watch};
 pub use kontiki_engine::Holding;
 pub use kontiki_raft::{GroupId, Index, NodeId, Term};
 pub use kontiki_world::{Disk, File as DiskFile, OpenMode};
+pub use limits::Limits;
 pub use machine::{RestoreError, Snapshot, StateMachine};
 pub use metrics::Metrics;
 pub use network::Network;

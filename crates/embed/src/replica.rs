@@ -59,7 +59,7 @@ pub struct Members {
 /// The shared part of a group. There are as many as groups, so it is small and has no channel.
 pub struct Replica<M> {
     pub id: GroupId,
-    pub reads: Gathering<M>,
+    pub reads: Gathering<State<M>>,
     pub task_queue: Mutex<TaskQueue<M>>,
     view: Mutex<View>,
     /// Commands that were applied since [`Replica::take_count`].
@@ -101,20 +101,11 @@ impl View {
     fn notify(&self) {
         self.rare.iter().for_each(|rare| rare.changed.notify_waiters());
     }
-
-    /// Keeps the first difference that is known.
-    fn diverge(&mut self, group: GroupId, divergence: Divergence) {
-        if self.rare().divergence.is_none_or(|known| divergence.index < known.index) {
-            tracing::error!(group = group.0, index = divergence.index.0, "{divergence}");
-            (self.rare().divergence, self.status.diverged) = (Some(divergence), true);
-            self.notify();
-        }
-    }
 }
 
 impl<M> Replica<M> {
     /// A replica whose state has the entries up to `applied`.
-    pub fn new(id: GroupId, configuration: Arc<Configuration>, state: State<M>, applied: Index) -> Replica<M> {
+    pub fn new(id: GroupId, configuration: Arc<Configuration>, tasks: TaskQueue<M>, applied: Index) -> Replica<M> {
         let status = Status {
             leader: None,
             leads: false,
@@ -130,7 +121,7 @@ impl<M> Replica<M> {
         Replica {
             id,
             reads: Gathering::default(),
-            task_queue: Mutex::new(TaskQueue::Idle(state)),
+            task_queue: Mutex::new(tasks),
             view: Mutex::new(View { status, configuration, rare: None }),
             commands: AtomicU32::new(0),
             closed: AtomicBool::new(false),
@@ -217,10 +208,6 @@ impl<M> Replica<M> {
     /// Takes note of a membership that is applied.
     pub fn set_configuration(&self, configuration: Arc<Configuration>) {
         let mut view = lock(&self.view);
-        if let Some(rare) = &mut view.rare {
-            rare.divergence.take_if(|known| !configuration.is_member(known.member));
-            view.status.diverged = rare.divergence.is_some();
-        }
         view.configuration = configuration;
         view.notify();
     }
@@ -288,6 +275,18 @@ impl<M> Replica<M> {
         lock(&self.view).rare.as_ref()?.divergence
     }
 
+    /// `current` is called under the lock, so the last caller shows the newest value.
+    pub fn show_divergence(&self, current: impl FnOnce() -> Option<Divergence>) {
+        let mut view = lock(&self.view);
+        let divergence = current();
+        if let Some(divergence) = divergence {
+            tracing::error!(group = self.id.0, index = divergence.index.0, "{divergence}");
+        }
+        view.rare().divergence = divergence;
+        view.status.diverged = divergence.is_some();
+        view.notify();
+    }
+
     /// Is notified whenever the status or the members change.
     pub fn changes(&self) -> Arc<Notify> {
         Arc::clone(&lock(&self.view).rare().changed)
@@ -303,19 +302,16 @@ impl<M> Replica<M> {
     }
 
     /// As the leader, compares the digests of a member with its own.
-    pub fn compare(&self, member: NodeId, digests: &[u8]) -> Comparison {
+    pub fn compare(&self, digests: &[u8]) -> Comparison {
         let mut view = lock(&self.view);
         let applied = view.status.applied;
-        let comparison = view.rare().digests.compare(digests, applied);
-        comparison.difference.into_iter().for_each(|index| view.diverge(self.id, Divergence { index, member }));
-        comparison
+        view.rare().digests.compare(digests, applied)
     }
 
     /// The leader has compared digests of this member.
-    pub fn compared(&self, member: NodeId, comparison: Comparison) {
+    pub fn compared(&self, comparison: Comparison) {
         let mut view = lock(&self.view);
         view.rare().digests.answered(comparison);
-        comparison.difference.into_iter().for_each(|index| view.diverge(self.id, Divergence { index, member }));
         self.has_digests_to_compare.store(!view.rare().digests.are_compared(), Relaxed);
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 
 use kontiki_raft::{GroupId, NodeId};
 use kontiki_world::NumberHashing;
@@ -23,10 +23,10 @@ struct Table<M> {
     present: HashMap<GroupId, Arc<Replica<M>>, NumberHashing>,
     /// Those of them that have failed.
     failed: BTreeSet<GroupId>,
-    /// Groups that are being created.
-    reserved: BTreeSet<GroupId>,
-    /// Groups that are being removed, with the token of the caller.
-    leaving: BTreeMap<GroupId, (u64, Arc<Replica<M>>)>,
+    /// Groups that are being created, with their replicas once those are [prepared](Replicas::prepare).
+    reserved: BTreeMap<GroupId, Weak<Replica<M>>>,
+    /// Groups that are being removed.
+    leaving: BTreeMap<GroupId, Arc<Replica<M>>>,
     removed: BTreeSet<GroupId>,
 }
 
@@ -35,7 +35,7 @@ impl<M> Default for Replicas<M> {
         let table = Table {
             present: HashMap::default(),
             failed: BTreeSet::new(),
-            reserved: BTreeSet::new(),
+            reserved: BTreeMap::new(),
             leaving: BTreeMap::new(),
             removed: BTreeSet::new(),
         };
@@ -70,10 +70,17 @@ impl<M> Replicas<M> {
         if table.leaving.contains_key(&group) {
             return Err(CallError::GroupBusy { group });
         }
-        if table.present.contains_key(&group) || !table.reserved.insert(group) {
+        if table.present.contains_key(&group) || table.reserved.contains_key(&group) {
             return Err(CallError::GroupExists { group });
         }
+        table.reserved.insert(group, Weak::new());
         Ok(table.removed.contains(&group))
+    }
+
+    /// The state machine of a reserved group is open, so it must be closed if the node stops before the engine takes it.
+    pub fn prepare(&self, replica: &Arc<Replica<M>>) {
+        let reservation = lock(&self.table).reserved.insert(replica.id, Arc::downgrade(replica));
+        assert!(reservation.is_some(), "only the holder of a reservation opens a group");
     }
 
     pub fn was_removed(&self, group: GroupId) -> bool {
@@ -87,9 +94,18 @@ impl<M> Replicas<M> {
 
     /// Waits while somebody has the right to create this group.
     pub async fn until_released(&self, group: GroupId) {
+        self.wait_while(|table| table.reserved.contains_key(&group)).await;
+    }
+
+    /// Waits while this group is being created or removed.
+    pub async fn until_settled(&self, group: GroupId) {
+        self.wait_while(|table| table.reserved.contains_key(&group) || table.leaving.contains_key(&group)).await;
+    }
+
+    async fn wait_while(&self, condition: impl Fn(&Table<M>) -> bool) {
         loop {
             let released = self.released.notified(); // before the table is read, so that nothing is missed
-            if !lock(&self.table).reserved.contains(&group) {
+            if !condition(&lock(&self.table)) {
                 return;
             }
             released.await;
@@ -110,26 +126,30 @@ impl<M> Replicas<M> {
     }
 
     /// A caller wants to remove a group, so it takes no more calls. False if there is none.
-    pub fn close(&self, group: GroupId, caller: u64) -> bool {
+    pub fn close(&self, group: GroupId) -> bool {
         let mut table = lock(&self.table);
         let Some(replica) = table.present.remove(&group) else { return false };
         table.failed.remove(&group);
-        table.leaving.insert(group, (caller, Arc::clone(&replica)));
+        table.leaving.insert(group, Arc::clone(&replica));
         drop(table);
         replica.close();
         true
     }
 
-    /// The data of a group is deleted. Returns the caller that waits for this.
-    pub fn remove(&self, group: GroupId) -> Option<u64> {
+    /// The data of a group is deleted.
+    pub fn remove(&self, group: GroupId) {
         let mut table = lock(&self.table);
         table.removed.insert(group);
-        table.leaving.remove(&group).map(|(caller, _)| caller)
+        table.leaving.remove(&group);
+        drop(table);
+        self.released.notify_waiters();
     }
 
     /// Drops all state machines, because the node has stopped.
     pub fn close_task_queues(&self) {
-        let leaving = std::mem::take(&mut lock(&self.table).leaving).into_values().map(|(_, replica)| replica);
-        self.all().into_iter().chain(leaving).for_each(|replica| replica.close_task_queue());
+        let leaving = std::mem::take(&mut lock(&self.table).leaving).into_values();
+        let prepared: Vec<_> = lock(&self.table).reserved.values().filter_map(Weak::upgrade).collect();
+        self.all().into_iter().chain(leaving).chain(prepared).for_each(|replica| replica.close_task_queue());
+        self.released.notify_waiters();
     }
 }

@@ -5,6 +5,7 @@ use std::fmt;
 use bytes::Bytes;
 
 use crate::batch::BatchMachine;
+use crate::call_error::CallError;
 use crate::calls::Caller;
 use crate::error::Error;
 use crate::sessions::SessionId;
@@ -17,6 +18,8 @@ pub struct Session<M: BatchMachine> {
     caller: Caller<M>,
     id: SessionId,
     serial: u64,
+    /// The last command, if its call was cancelled.
+    unanswered: Option<Vec<u8>>,
 }
 
 impl<M: BatchMachine> fmt::Debug for Session<M> {
@@ -27,7 +30,7 @@ impl<M: BatchMachine> fmt::Debug for Session<M> {
 
 impl<M: BatchMachine> Session<M> {
     pub(crate) fn new(caller: Caller<M>, id: SessionId) -> Session<M> {
-        Session { caller, id, serial: 0 }
+        Session { caller, id, serial: 0, unanswered: None }
     }
 
     /// Returns the session's ID, for a client in another process that assigns its own serial numbers: see
@@ -39,23 +42,29 @@ impl<M: BatchMachine> Session<M> {
 
     /// Like [`Group::propose`](crate::Group::propose), but retries the command until its result is known, across leader changes and without a
     /// timeout. If you drop the future, the command may still take effect, but not after the session's next command.
+    /// If that next command has the same bytes, it counts as a retry, and the two are executed only once.
     ///
     /// # Errors
     /// [`Error::Unknown`] only if this node or its replica stops during the call.
     pub async fn propose(&mut self, command: impl AsRef<[u8]>) -> Result<Bytes, Error> {
-        self.serial += 1;
-        let (context, mut may_take_effect) = (&*self.caller.context, false);
-        loop {
-            match self.caller.propose_once(self.id, self.serial, command.as_ref()).await.map_err(Error::from) {
-                Err(Error::Unknown) => may_take_effect = true,
-                Err(Error::Overloaded | Error::Rejected { .. })
-                    if may_take_effect && self.caller.member_replica().is_ok() => {}
-                Err(error @ (Error::SessionExpired | Error::ResultLost)) => return Err(error),
-                Err(_) if may_take_effect => return Err(Error::Unknown),
-                result => return result,
+        let is_retry = self.unanswered.as_deref() == Some(command.as_ref());
+        if !is_retry {
+            self.serial += 1;
+            self.unanswered = Some(command.as_ref().to_vec());
+        }
+        let context = &*self.caller.context;
+        let mut may_take_effect = is_retry;
+        let result = loop {
+            match self.caller.propose_once(self.id, self.serial, command.as_ref()).await {
+                Err(CallError::Unresolved) => may_take_effect = true,
+                Err(error) if may_take_effect && error.is_retryable() => {}
+                Err(error) if may_take_effect && !error.may_have_taken_effect() => return Err(Error::Unknown),
+                result => break result,
             }
             context.pause(context.settings.heartbeat_interval).await;
-        }
+        };
+        self.unanswered = None;
+        Ok(result?)
     }
 
     /// Closes the session, so that it no longer counts toward the session limit.

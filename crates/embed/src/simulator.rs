@@ -17,10 +17,13 @@ use kontiki_sim::{
 use kontiki_world::Random;
 
 use crate::adapter::Adapter;
+use crate::adapter::common::Kind;
 use crate::batch::{BatchMachine, Failure};
 use crate::context::NodeContext;
 use crate::error::StartError;
 use crate::group::Group;
+use crate::interrupt::Interrupt;
+use crate::limits::Limits;
 use crate::place::Place;
 use crate::settings::Settings;
 use crate::storage::{self, Environment, Opened, Plan};
@@ -344,19 +347,26 @@ impl<M: BatchMachine> Members<M> {
             sleep_after: Settings::default().sleep_after,
             incarnation: Some(birth.incarnation),
             force_new_cluster: birth.force_new_cluster,
+            imports: BTreeMap::new(),
+            kind: Kind::of::<M>(),
+            limits: Limits::default(),
         };
+        let workers: Arc<dyn Workers> = Arc::new(SimulatedWorkers {
+            spawner: birth.spawner.clone(),
+            scope: birth.scope,
+            random: Mutex::new(Random::new(birth.entropy.draw())),
+            stalls: self.stalls,
+        });
         let environment = Environment {
             disk: Arc::clone(&birth.disk),
             dir: PathBuf::from("/node"),
             log: birth.log,
             clock: Arc::clone(&birth.clock),
             entropy: Arc::clone(&birth.entropy),
-            workers: Arc::new(SimulatedWorkers {
-                spawner: birth.spawner.clone(),
-                scope: birth.scope,
-                random: Mutex::new(Random::new(birth.entropy.draw())),
-                stalls: self.stalls,
-            }),
+            readers: Arc::clone(&workers),
+            workers,
+            stopping: Interrupt::default(),
+            export_disk: None,
             has_real_files: false,
         };
         let make = Arc::clone(&self.make);

@@ -59,6 +59,10 @@ impl<M: BatchMachine> State<M> {
         State { machine, books: Some(Box::new(Books { sessions, mark: Some(mark), ..Books::default() })) }
     }
 
+    fn is_durable(&self) -> bool {
+        self.mark().is_some()
+    }
+
     pub fn mark(&self) -> Option<&Mark> {
         self.books.as_ref()?.mark.as_ref()
     }
@@ -98,7 +102,7 @@ impl<M: BatchMachine> State<M> {
             steps.push(((proposer.member == own).then_some(proposer.token), step));
         }
         // What changes in the sessions is stored before anybody hears of it. Raft's own entries can wait for the next command.
-        let has_work = if M::DURABLE { !steps.is_empty() } else { !commands.is_empty() };
+        let has_work = if self.is_durable() { !steps.is_empty() } else { !commands.is_empty() };
         self.execute(&commands, steps, has_work)
     }
 
@@ -181,7 +185,7 @@ impl<M: BatchMachine> State<M> {
     /// The head and the content of a checkpoint at `meta`, where the state must be. A durable state machine makes itself durable
     /// instead, and its checkpoint is only a note of that.
     pub fn checkpoint(&mut self, meta: SnapshotMeta) -> Result<(Head, Snapshot), Failure> {
-        if !M::DURABLE {
+        if !self.is_durable() {
             return self.snapshot(meta);
         }
         self.store_mark(&meta)?;
@@ -205,6 +209,11 @@ impl<M: BatchMachine> State<M> {
         })
     }
 
+    /// The same without sessions and child groups, which do not exist in a restored cluster.
+    pub fn export(&self, meta: SnapshotMeta) -> Result<(Head, Snapshot), Failure> {
+        Ok((Head::of_state(meta, Vec::new()), self.machine.save_snapshot()?))
+    }
+
     /// Reads what follows a head into a new state.
     pub fn load(&mut self, head: &Head, from: &mut dyn Read) -> Result<(), Failure> {
         self.add_children(&head.children);
@@ -219,6 +228,6 @@ impl<M: BatchMachine> State<M> {
         }
         self.machine.load_snapshot(from)?;
         // The records that may have come with the snapshot are those of its sender.
-        if M::DURABLE { self.store_mark(&head.meta) } else { Ok(()) }
+        if self.is_durable() { self.store_mark(&head.meta) } else { Ok(()) }
     }
 }

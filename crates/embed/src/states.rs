@@ -34,7 +34,7 @@ pub struct States {
 /// What is on disk of a group.
 #[derive(Default)]
 pub struct Stored {
-    has_file: bool,
+    pub has_file: bool,
     bundled: Option<Bytes>,
 }
 

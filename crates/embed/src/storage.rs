@@ -1,26 +1,32 @@
 //! Opens the data of a node: its identity, the log, and the checkpoint of every group.
 
+mod groups;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_engine::{Engine, EngineError, FIRST_STATE, GroupStart, Holding, Settings as EngineSettings};
-use kontiki_log::{Finding, Identity as LogIdentity, Log, Options as LogOptions, Recovered};
-use kontiki_raft::{Configuration, GroupId, Incarnation, NodeId};
+use kontiki_engine::{Engine, Holding, Settings as EngineSettings};
+use kontiki_log::{Finding, Identity as LogIdentity, Log, Options as LogOptions};
+use kontiki_raft::{GroupId, Incarnation, NodeId};
 use kontiki_world::data_dir::take_over;
 use kontiki_world::{Clock, DirectoryLock, Disk, Entropy};
 
 use crate::adapter::Adapter;
-use crate::adapter::common::{Common, Machines, Make};
-use crate::adapter::family::missing_children;
+use crate::adapter::common::{Common, Kind, Machines, Make};
 use crate::batch::BatchMachine;
+use crate::divergences::Divergences;
 use crate::error::{StartError, io};
 use crate::forced::groups_to_force;
 use crate::identity::Identity;
+use crate::import::Imports;
 use crate::incarnations::Incarnations;
-use crate::states::{States, Stored};
+use crate::interrupt::Interrupt;
+use crate::limits::Limits;
+use crate::states::States;
+use crate::storage::groups::{Inventory, add_groups};
 use crate::unused;
 use crate::workers::Workers;
 
@@ -32,6 +38,9 @@ pub struct Environment {
     pub clock: Arc<dyn Clock>,
     pub entropy: Arc<dyn Entropy>,
     pub workers: Arc<dyn Workers>,
+    pub readers: Arc<dyn Workers>,
+    pub stopping: Interrupt,
+    pub export_disk: Option<Arc<dyn Disk>>,
     pub has_real_files: bool,
 }
 
@@ -47,6 +56,9 @@ pub struct Plan {
     /// The number that stands for a new directory; random if there is none.
     pub incarnation: Option<Incarnation>,
     pub force_new_cluster: bool,
+    pub imports: BTreeMap<GroupId, PathBuf>,
+    pub kind: Kind,
+    pub limits: Limits,
 }
 
 /// An open node.
@@ -73,8 +85,11 @@ pub fn inspect<M: BatchMachine>(
             environment.dir.display()
         )));
     }
-    let opened = open_as(&Plan { groups: BTreeSet::new(), ..plan }, environment, make, true)?;
-    let holdings = opened.engine.holdings();
+    let opened = open_as(&Plan { groups: BTreeSet::new(), imports: BTreeMap::new(), ..plan }, environment, make, true)?;
+    let mut holdings = opened.engine.holdings();
+    for holding in &mut holdings {
+        holding.is_damaged |= opened.common.replicas.get(holding.group).is_some_and(|replica| replica.status().failed);
+    }
     environment.workers.stop();
     opened.common.replicas.close_task_queues();
     Ok(holdings)
@@ -86,17 +101,22 @@ fn open_as<M: BatchMachine>(
     make: Make<M>,
     only_looks: bool,
 ) -> Result<Opened<M>, StartError> {
-    let Environment { disk, dir, clock, entropy, workers, has_real_files, .. } = environment;
+    let Environment { disk, dir, clock, entropy, .. } = environment;
+    let mut imports = prepare_imports(plan, environment)?;
     disk.create_dir_all(dir).map_err(io("create", dir.display()))?;
     let lock = take_over(&**disk, dir).map_err(|error| match error.kind() {
         ErrorKind::WouldBlock => StartError::Locked { dir: dir.clone() },
         _ => io("lock", dir.display())(error),
     })?;
     let disk = &lock.fence(Arc::clone(disk));
+    // Without this, a new directory could get an identity but no record of its import, and would then start empty.
+    if ["identity", "log"].iter().all(|name| disk.exists(&dir.join(name)).is_ok_and(|exists| !exists)) {
+        imports.begin(&**disk, |_| false)?;
+    }
     let identity = identify(plan, environment)?;
     let log_identity = LogIdentity { cluster_id: plan.cluster, member_id: plan.member.0 };
     let opened = Log::open(Arc::clone(disk), &dir.join("log"), log_identity, environment.log);
-    let (log, recovered) = opened.map_err(|error| StartError::Storage(error.to_string()))?;
+    let (mut log, mut recovered) = opened.map_err(|error| StartError::Storage(error.to_string()))?;
     for finding in log.findings() {
         match finding {
             Finding::Cut { .. } => tracing::info!(%finding, "opening the log"), // no damage: a crash may leave this
@@ -107,17 +127,59 @@ fn open_as<M: BatchMachine>(
         if only_looks { BTreeSet::new() } else { groups_to_force(&**disk, dir, plan.force_new_cluster, &recovered)? };
     let states = States::new(Arc::clone(disk), dir.join("states"));
     let incarnations = Incarnations::open(&**disk, dir.join("returned"), identity.incarnation)?;
-    let machines =
-        Machines { make, workers: Arc::clone(workers), dir: dir.join("machines"), has_real_files: *has_real_files };
-    let common = Arc::new(Common::new(plan.member, incarnations, states, Arc::clone(entropy), machines));
+    let divergences = Divergences::open(Arc::clone(disk), dir.join("diverged"))?;
+    let machines = machines(plan, environment, make);
+    let common = Arc::new(Common::new(plan.member, incarnations, states, divergences, Arc::clone(entropy), machines));
+
+    let mut stored = common.states.list()?;
+    imports.begin(&**disk, |group| {
+        identity.founders(group).is_some() || recovered.contains_key(&group) || stored.contains_key(&group)
+    })?;
+    let imported = imports.install(&common, &mut log, clock.time_of_day_ms())?;
+    if !imported.is_empty() {
+        recovered.extend(imported.iter().filter_map(|group| Some((*group, log.recovered(*group)?))));
+        stored = common.states.list()?;
+    }
+
     let mut engine = Engine::new(plan.member, log, plan.engine, clock.now());
+    engine.keep_segments(
+        plan.limits.log_bytes().div_ceil(environment.log.segment_bytes.max(LogOptions::default().segment_bytes)),
+    );
     engine.remember_forks(Arc::clone(disk), dir).map_err(io("read the `forks` file in", dir.display()))?;
     if plan.sleep_after < Duration::MAX {
         engine.let_groups_sleep(plan.sleep_after, entropy.draw());
     }
-    add_groups(&mut engine, &common, &identity, recovered, &forced)?;
+    add_groups(&mut engine, &common, Inventory { identity: &identity, imports: &imports, recovered, stored, forced })?;
     refuse_join_after_bootstrap(plan, environment, &engine, &identity)?;
+    imports.finish(&**disk)?;
     Ok(Opened { engine, common, lock })
+}
+
+fn prepare_imports(plan: &Plan, environment: &Environment) -> Result<Imports, StartError> {
+    let imports =
+        Imports::prepare(&*environment.disk, &environment.dir, environment.export_disk.as_deref(), &plan.imports)?;
+    if imports.has_work() && (plan.founders != [plan.member] || plan.force_new_cluster) {
+        return Err(StartError::Settings(format!(
+            "Builder::import bootstraps a new single-node cluster: start {} without other members, then start the \
+             others with Builder::join and add them to the group",
+            plan.member
+        )));
+    }
+    Ok(imports)
+}
+
+fn machines<M>(plan: &Plan, environment: &Environment, make: Make<M>) -> Machines<M> {
+    Machines {
+        make,
+        workers: Arc::clone(&environment.workers),
+        readers: Arc::clone(&environment.readers),
+        kind: plan.kind,
+        limits: plan.limits,
+        stopping: environment.stopping.clone(),
+        export_disk: environment.export_disk.clone(),
+        dir: environment.dir.join("machines"),
+        has_real_files: environment.has_real_files,
+    }
 }
 
 /// A node that has run alone would go on alone, and acknowledge commands that the cluster which it is to join never sees.
@@ -142,79 +204,6 @@ fn refuse_join_after_bootstrap<M: BatchMachine>(
             environment.dir.display()
         ))),
     }
-}
-
-/// Adds the groups that were named at any start, and those that the log knows.
-fn add_groups<M: BatchMachine>(
-    engine: &mut Engine<Adapter<M>>,
-    common: &Arc<Common<M>>,
-    identity: &Identity,
-    mut recovered: BTreeMap<GroupId, Recovered>,
-    forced: &BTreeSet<GroupId>,
-) -> Result<(), StartError> {
-    let mut stored = common.states.list()?;
-    let mut groups: Vec<GroupId> = identity.groups().chain(recovered.keys().copied()).collect();
-    groups.sort_unstable();
-    groups.dedup();
-    let (seed, mut parents, mut opened) = (common.entropy.draw(), Vec::new(), Vec::with_capacity(groups.len()));
-    for group in groups {
-        let failed = |source| StartError::Machine { group, source };
-        if engine.was_removed(group) {
-            common.replicas.remove(group);
-            common.clear_machine(group).map_err(failed)?;
-            continue;
-        }
-        let configuration =
-            common.share(Configuration::of(identity.founders(group).unwrap_or_default().iter().copied()));
-        let mut checkpoints = stored.remove(&group).unwrap_or_default();
-        if let Some(log) = recovered.get(&group) {
-            let removed = common.states.remove_superseded(group, &mut checkpoints, log.compacted.index);
-            removed.map_err(|error| StartError::Storage(error.to_string()))?;
-        }
-        let found = common.find_state(group, checkpoints)?;
-        parents.extend(Some(found.state.children()).filter(|all| !all.is_empty()).map(|all| (group, all.to_vec())));
-        opened.push((group, Adapter::open(common, group, Arc::clone(&configuration), found), configuration));
-    }
-    // In one loop, the blocks of the replicas could lie between those of the engine, which it soon frees, and keep their pages.
-    for (group, adapter, configuration) in opened {
-        let start = GroupStart {
-            group,
-            configuration,
-            incarnation: Some(common.incarnations.of(group)),
-            seed: seed.wrapping_add(group.0),
-            force_new_cluster: forced.contains(&group),
-        };
-        let added = engine.add_group(start, recovered.remove(&group), adapter);
-        added.map_err(|error| StartError::Storage(error.to_string()))?;
-    }
-    // The node may have ended right after it had installed the snapshot that names them.
-    for (group, children) in parents {
-        let missing =
-            missing_children(common, group, &children).map_err(|source| StartError::Machine { group, source })?;
-        missing.into_iter().for_each(|child| engine.orders().create(child));
-    }
-    delete_leftovers(engine, &common.states, stored)
-}
-
-/// Deletes the checkpoints of groups that were being created or removed when the node ended.
-fn delete_leftovers<M: BatchMachine>(
-    engine: &Engine<Adapter<M>>,
-    states: &States,
-    stored: BTreeMap<GroupId, Stored>,
-) -> Result<(), StartError> {
-    let mut requests = Vec::new();
-    for (group, stored) in stored {
-        if !engine.was_removed(group)
-            && let Ok(Some(checkpoint)) = states.open_stored(group, stored)
-            && checkpoint.head.meta.position > FIRST_STATE
-        {
-            let lost = EngineError::LogLost { group: group.0, checkpoint: checkpoint.head.meta.position.index.0 };
-            return Err(StartError::Storage(lost.to_string()));
-        }
-        requests.push((group, states.request(group, None)));
-    }
-    let deleted = requests.iter().try_for_each(|(group, request)| states.complete_removal(*group, request));
-    deleted.map_err(|error| StartError::Storage(error.to_string()))
 }
 
 /// Reads the identity of the directory, or creates one, and records who founds the new groups.

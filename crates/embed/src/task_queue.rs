@@ -20,8 +20,10 @@ pub type Change<M> = Box<dyn FnOnce(State<M>) -> Result<State<M>, Failure> + Sen
 pub enum Task<M> {
     /// Entries, and their bytes.
     Apply(Vec<Committed>, u64),
-    Read(Reads<M>),
+    Read(Reads<State<M>>),
     Change(Change<M>),
+    /// A change that deletes the files of the state. It waits until no [view](crate::views) uses them.
+    Replace(Change<M>),
 }
 
 pub enum TaskQueue<M> {
@@ -117,7 +119,7 @@ impl<M> Task<M> {
         match self {
             Task::Apply(_, bytes) => (*bytes, 0),
             Task::Read(reads) => (0, reads.len()),
-            Task::Change(_) => (0, 0),
+            Task::Change(_) | Task::Replace(_) => (0, 0),
         }
     }
 }

@@ -21,9 +21,6 @@ use crate::waiting::lock;
 const LOOK: Duration = Duration::from_millis(1);
 /// A thread ends after this time without work.
 const IDLE_MAX: Duration = Duration::from_secs(10);
-/// So many jobs can be slow at the same time before others wait for them.
-const THREADS_MAX: usize = 512;
-
 /// An idle queue keeps memory for so many jobs.
 const JOBS_KEPT: usize = 256;
 
@@ -43,8 +40,16 @@ pub trait Workers: Send + Sync {
 
     fn end_turn(&self) {}
 
-    /// Drops the jobs that have not begun, and waits for the others.
+    /// Calls `work` on up to `threads` threads at once, including this one, and waits for all of them.
+    fn in_parallel(&self, _threads: usize, work: &(dyn Fn() + Sync)) {
+        work();
+    }
+
+    /// Drops the jobs that have not begun, and all later ones.
     fn stop(&self) {}
+
+    /// After a stop, waits for the jobs that are still running.
+    fn join(&self) {}
 
     /// False if a job must never wait for anything.
     fn may_block(&self) -> bool {
@@ -60,10 +65,12 @@ struct Pool {
     state: Mutex<State>,
     /// Wakes an idle thread.
     wake: Condvar,
-    /// Tells [`Workers::stop`] that a job has ended.
+    /// Tells [`Workers::join`] that a job has ended.
     ended: Condvar,
     /// The program's runtime, for state machines that wait for futures.
     runtime: Handle,
+    /// This many jobs can be slow at the same time before others wait for them.
+    threads_max: usize,
     /// Set within a turn, for its end.
     has_deferred: AtomicBool,
     hurries: AtomicBool,
@@ -90,13 +97,19 @@ thread_local! {
     static IS_WORKER: Cell<bool> = const { Cell::new(false) };
 }
 
+/// True on the threads of any pool.
+pub fn is_worker() -> bool {
+    IS_WORKER.get()
+}
+
 impl Threads {
-    pub fn new(runtime: Handle) -> Threads {
+    pub fn new(runtime: Handle, threads_max: usize) -> Threads {
         Threads(Arc::new(Pool {
             state: Mutex::default(),
             wake: Condvar::new(),
             ended: Condvar::new(),
             runtime,
+            threads_max,
             has_deferred: false.into(),
             hurries: false.into(),
         }))
@@ -111,7 +124,7 @@ impl Threads {
             state.summoned = true;
             drop(state);
             self.0.wake.notify_one();
-        } else if state.threads < THREADS_MAX {
+        } else if state.threads < self.0.threads_max {
             let threads = self.clone();
             match std::thread::Builder::new().name("kontiki-apply".to_owned()).spawn(move || threads.work()) {
                 Ok(_) => (state.summoned, state.threads) = (true, state.threads + 1),
@@ -226,9 +239,23 @@ impl Workers for Threads {
         drop(state);
         drop(jobs);
         self.0.wake.notify_all();
-        // The last handle of a node may be dropped by one of its own jobs.
-        let own = usize::from(IS_WORKER.get());
-        drop(self.0.ended.wait_while(lock(&self.0.state), |state| state.running > own));
+    }
+
+    fn join(&self) {
+        drop(self.0.ended.wait_while(lock(&self.0.state), |state| state.running > 0));
+    }
+
+    fn in_parallel(&self, threads: usize, work: &(dyn Fn() + Sync)) {
+        std::thread::scope(|scope| {
+            for _ in 1..threads.min(self.0.threads_max) {
+                // If a thread cannot be started, the others do its share.
+                _ = std::thread::Builder::new().name("kontiki-open".to_owned()).spawn_scoped(scope, || {
+                    let _runtime = self.0.runtime.enter();
+                    work();
+                });
+            }
+            work();
+        });
     }
 
     fn may_block(&self) -> bool {
@@ -245,7 +272,7 @@ mod tests {
     #[tokio::test]
     async fn slow_jobs_hold_up_no_others() {
         let (threads, all_run, (done, finished)) =
-            (Threads::new(Handle::current()), Arc::new(Barrier::new(20)), mpsc::channel());
+            (Threads::new(Handle::current(), 20), Arc::new(Barrier::new(20)), mpsc::channel());
         for _ in 0..20 {
             let (all_run, done) = (Arc::clone(&all_run), done.clone());
             threads.run(Box::new(move || done.send(all_run.wait()).unwrap()));

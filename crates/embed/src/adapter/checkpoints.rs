@@ -74,14 +74,17 @@ impl<M: BatchMachine> Adapter<M> {
             return None;
         }
         debug_assert!(meta.position.index >= self.saved.meta.position.index, "a checkpoint never replaces a later one");
-        let content = self.capture(&meta)?;
+        let (head, snapshot) = self.capture(&meta)?;
         // Only the engine knows the members after a state was lost, and a snapshot of a durable state machine needs them.
         self.set_configuration(meta.position.index, Arc::clone(&meta.configuration));
         let (common, group) = (Arc::clone(&self.common), self.group());
-        let request = common.states.request(group, Some(content));
+        let request = common.states.request(group, Some((head, common.machines.stopping.snapshot(snapshot))));
         self.unsaved = 0;
         self.work().writing = Some(Arc::clone(&request));
-        Some(Box::new(move || Ok(common.states.complete(group, &request)?.map(|bytes| Saved { meta, bytes }))))
+        Some(Box::new(move || {
+            common.divergences.save();
+            Ok(common.states.complete(group, &request)?.map(|bytes| Saved { meta, bytes }))
+        }))
     }
 
     /// The state at `meta`. If that is not ready, the engine gets a turn when it is.
@@ -156,12 +159,12 @@ impl<M: BatchMachine> Adapter<M> {
         let ((sink, source), at) = (stream::pipe(self.common.machines.workers.may_block()), meta.clone());
         self.change(move |common, replica, state| {
             let (group, snapshot) = (replica.id, state.snapshot(at));
-            common.machines.workers.run(Box::new(move || {
+            common.run_with_view(group, move || {
                 let write = |(head, snapshot)| write_whole(Writer::begin(Box::new(sink))?, group, &head, snapshot);
                 if let Err(error) = snapshot.and_then(write) {
                     tracing::warn!(group = group.0, %error, "failed to write a snapshot for another member");
                 }
-            }));
+            });
             Ok(state)
         });
         (meta, Box::new(source))
@@ -184,10 +187,9 @@ impl<M: BatchMachine> Adapter<M> {
         self.set_configuration(meta.position.index, Arc::clone(&saved.meta.configuration));
         self.use_checkpoint(saved);
         self.unsaved = 0;
-        self.work().has_imported = M::DURABLE;
+        self.work().has_imported = self.common.is_durable();
         let (born, index) = (self.born(), meta.position.index);
-        self.change(move |common, replica, old| {
-            drop(old);
+        self.replace(move |common, replica| {
             let state = match received {
                 Received::State(state) => state,
                 // The file stays the checkpoint until the next one, so a crash only makes this begin again.

@@ -7,25 +7,50 @@ use std::sync::{Arc, Mutex, OnceLock};
 use bytes::Bytes;
 use kontiki_engine::{ChangeOutcome, Configurations};
 use kontiki_raft::{Configuration, GroupId, NodeId};
-use kontiki_world::Entropy;
+use kontiki_world::{Disk, Entropy};
 
-use crate::batch::Failure;
+use crate::batch::{BatchMachine, Failure};
 use crate::call_error::CallError;
+use crate::divergences::Divergences;
 use crate::incarnations::Incarnations;
+use crate::interrupt::Interrupt;
+use crate::limits::Limits;
 use crate::place::Place;
 use crate::remote::{Change, Changes};
+use crate::replica::Replica;
 use crate::replicas::Replicas;
 use crate::states::States;
+use crate::views::Views;
 use crate::waiting::{Waiting, lock};
 use crate::workers::Workers;
 
 /// Opens the state machine of a group.
 pub type Make<M> = Box<dyn Fn(&Place<'_>) -> Result<M, Failure> + Send + Sync>;
 
+/// What kind of state machine a node runs. All typed state machines share one `M`, so its constants cannot tell.
+#[derive(Clone, Copy, Debug)]
+pub struct Kind {
+    pub is_durable: bool,
+}
+
+impl Kind {
+    pub fn of<M: BatchMachine>() -> Kind {
+        Kind { is_durable: M::DURABLE }
+    }
+}
+
 /// The program's state machines, and where they run.
 pub struct Machines<M> {
     pub make: Make<M>,
     pub workers: Arc<dyn Workers>,
+    /// Runs long reads, exports and outgoing snapshots, so that they cannot take all threads from the state machines.
+    pub readers: Arc<dyn Workers>,
+    pub kind: Kind,
+    pub limits: Limits,
+    /// Raised when the node stops, or its start is cancelled.
+    pub stopping: Interrupt,
+    /// Holds the exports of a simulation. `None` for the operating system's file system.
+    pub export_disk: Option<Arc<dyn Disk>>,
     /// Has a directory for each durable one.
     pub dir: PathBuf,
     /// False if the disk is simulated.
@@ -54,6 +79,9 @@ pub struct Common<M> {
     pub entropy: Arc<dyn Entropy>,
     pub replicas: Replicas<M>,
     pub states: States,
+    pub divergences: Divergences,
+    pub views: Views,
+    pub renaming_export: Mutex<()>,
     configurations: Mutex<Configurations>,
     /// Set when the members of a group may have changed.
     pub has_other_members: AtomicBool,
@@ -76,6 +104,7 @@ impl<M> Common<M> {
         member: NodeId,
         incarnations: Incarnations,
         states: States,
+        divergences: Divergences,
         entropy: Arc<dyn Entropy>,
         machines: Machines<M>,
     ) -> Common<M> {
@@ -84,6 +113,9 @@ impl<M> Common<M> {
             incarnations,
             replicas: Replicas::default(),
             states,
+            divergences,
+            views: Views::default(),
+            renaming_export: Mutex::default(),
             configurations: Mutex::default(),
             has_other_members: AtomicBool::new(true),
             machines,
@@ -95,6 +127,25 @@ impl<M> Common<M> {
             broken_promise: OnceLock::new(),
             entropy,
         }
+    }
+
+    pub fn is_durable(&self) -> bool {
+        self.machines.kind.is_durable
+    }
+
+    /// Runs work that owns a view of a group's state on another thread. Call this from a task of that group.
+    pub fn run_with_view(&self, group: GroupId, work: impl FnOnce() + Send + 'static) {
+        let view = self.is_durable().then(|| self.views.open(group));
+        self.machines.readers.run(Box::new(move || {
+            work();
+            drop(view);
+        }));
+    }
+
+    /// Saves a change of a group's divergence before showing it, so that a crash cannot hide what was shown. This blocks.
+    pub fn publish_divergence(&self, replica: &Replica<M>) {
+        self.divergences.save();
+        replica.show_divergence(|| self.divergences.of(replica.id));
     }
 
     /// Returns an equal configuration that other groups may use as well.

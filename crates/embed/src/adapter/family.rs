@@ -18,6 +18,7 @@ use crate::entry::Proposer;
 use crate::panics::catch;
 use crate::replica::Replica;
 use crate::state::State;
+use crate::task_queue::TaskQueue;
 use crate::waiting::lock;
 
 /// The groups that tasks have made, and the engine has not taken yet. Each task that may add one has a clone.
@@ -63,7 +64,10 @@ impl<M: BatchMachine> Adapter<M> {
         reservation: Option<Reservation<M>>,
         first: Option<(Arc<Configuration>, State<M>)>,
     ) -> Result<NewGroup<Adapter<M>>, Failure> {
-        assert!(reservation.is_some() || !M::DURABLE, "only the holder of a reservation touches the files of a group");
+        assert!(
+            reservation.is_some() || !common.is_durable(),
+            "only the holder of a reservation touches the files of a group"
+        );
         let (configuration, state, capture) = match first {
             Some((configuration, mut state)) => {
                 let meta = SnapshotMeta { position: FIRST_STATE, configuration: Arc::clone(&configuration) };
@@ -73,7 +77,7 @@ impl<M: BatchMachine> Adapter<M> {
             None => (common.share(Configuration::default()), common.new_state(group)?, None),
         };
         let applied = if capture.is_some() { FIRST_STATE.index } else { Index(0) };
-        let replica = Arc::new(Replica::new(group, Arc::clone(&configuration), state, applied));
+        let replica = Arc::new(Replica::new(group, Arc::clone(&configuration), TaskQueue::Idle(state), applied));
         let mut machine = Adapter::new(Arc::clone(common), replica);
         (machine.work().capture, machine.work().reservation) = (capture, reservation);
         let incarnation = Some(common.incarnations.of(group));
@@ -91,7 +95,7 @@ impl<M: BatchMachine> Adapter<M> {
         let (members, born) = (self.replica.configuration(), self.born());
         let creator = (proposer.member == self.common.member).then_some(proposer.token);
         self.change(move |common, replica, mut state| {
-            let part = match M::DURABLE {
+            let part = match common.is_durable() {
                 true => Err("a durable state machine cannot be split".to_owned()),
                 false => state.machine.split_state(child, &argument),
             };

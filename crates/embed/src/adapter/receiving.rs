@@ -45,7 +45,7 @@ fn read<M: BatchMachine>(
     group: GroupId,
     file: Checkpoint,
 ) -> Result<(Received<M>, Saved), LoadError> {
-    if !M::DURABLE {
+    if !common.is_durable() {
         return common.load(group, file).map(|(state, saved)| (Received::State(state), saved));
     }
     let checked = file.reader.again().and_then(Reader::finish);
@@ -84,6 +84,7 @@ impl<M: BatchMachine> Receiving<M> {
                 );
                 Ok(false)
             }
+            Err(_) if common.machines.stopping.is_raised() => Ok(false),
             Err(LoadError::File(file)) if file.problem.is_damage() => {
                 tracing::warn!(
                     group = group.0,

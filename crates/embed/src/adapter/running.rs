@@ -1,5 +1,6 @@
 //! Runs the tasks of a group on the node's threads for state machines.
 
+use std::cell::Cell;
 use std::sync::Arc;
 
 use kontiki_engine::Committed;
@@ -15,11 +16,21 @@ use crate::task_queue::Task;
 use crate::waiting::lock;
 use crate::workers::Job;
 
+thread_local! {
+    /// The address of the replica whose task this thread is running, or zero.
+    static RUNNING: Cell<usize> = const { Cell::new(0) };
+}
+
+/// True if the caller is inside a task of this replica, which blocks all later tasks.
+pub fn is_running<M>(replica: &Arc<Replica<M>>) -> bool {
+    RUNNING.get() == Arc::as_ptr(replica).addr()
+}
+
 /// Lets a task run after all earlier ones of its group. It is dropped if the group has no state any more. Call this within a turn.
 pub fn submit<M: BatchMachine>(common: &Arc<Common<M>>, replica: &Arc<Replica<M>>, task: Task<M>) {
     let is_awaited = match &task {
         Task::Apply(entries, _) => own_callers(common, entries).next().is_some(),
-        Task::Read(_) | Task::Change(_) => true,
+        Task::Read(_) | Task::Change(_) | Task::Replace(_) => true,
     };
     if let Some(job) = push(common, replica, task) {
         common.machines.workers.defer(job);
@@ -47,16 +58,38 @@ fn job<M: BatchMachine>(shared: Arc<Common<M>>, replica: Arc<Replica<M>>, state:
         if has_room {
             shared.signal(replica.id, Signal::Wake);
         }
-        match catch(|| run(&shared, &replica, task, state)) {
-            Ok(state) => {
-                let left = lock(&replica.task_queue).rest(state);
-                if let Some(state) = left {
-                    shared.machines.workers.run(job(Arc::clone(&shared), replica, state));
-                }
-            }
-            Err(failure) => fail(&shared, &replica, failure),
+        if matches!(task, Task::Replace(_)) && shared.views.are_open(replica.id) {
+            let group = replica.id;
+            tracing::info!(group = group.0, "waiting for long reads and exports to end before replacing the state");
+            let views = shared.views.clone();
+            let workers = Arc::clone(&shared.machines.workers);
+            let resume: Job = Box::new(move || run_and_continue(&shared, replica, task, state));
+            return views.when_closed(group, Box::new(move || workers.run(resume)));
         }
+        run_and_continue(&shared, replica, task, state);
     })
+}
+
+fn run_and_continue<M: BatchMachine>(
+    common: &Arc<Common<M>>,
+    replica: Arc<Replica<M>>,
+    task: Task<M>,
+    state: State<M>,
+) {
+    let outer = RUNNING.replace(Arc::as_ptr(&replica).addr());
+    let result = catch(|| run(common, &replica, task, state));
+    RUNNING.set(outer);
+    match result {
+        Ok(state) => {
+            let left = lock(&replica.task_queue).rest(state);
+            if let Some(state) = left {
+                common.machines.workers.run(job(Arc::clone(common), replica, state));
+            }
+        }
+        // The shutdown has interrupted the task, and the next start repeats it.
+        Err(_) if common.machines.stopping.is_raised() => replica.close_task_queue(),
+        Err(failure) => fail(common, &replica, failure),
+    }
 }
 
 fn run<M: BatchMachine>(
@@ -79,8 +112,8 @@ fn run<M: BatchMachine>(
                 common.proposals.answer(answers);
             }
         }
-        Task::Read(reads) => reads.into_values().for_each(|read| read.run(&state.machine)),
-        Task::Change(change) => return change(state),
+        Task::Read(reads) => reads.into_values().for_each(|read| read.run(&state)),
+        Task::Change(change) | Task::Replace(change) => return change(state),
     }
     Ok(state)
 }

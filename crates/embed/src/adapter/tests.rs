@@ -4,7 +4,8 @@ use kontiki_raft::{Incarnation, NodeId, Term};
 use kontiki_world::{Disk, OpenMode, SeededEntropy, SimDisk};
 
 use super::*;
-use crate::adapter::common::Machines;
+use crate::adapter::common::{Kind, Machines};
+use crate::divergences::Divergences;
 use crate::entry::Proposer;
 use crate::incarnations::Incarnations;
 use crate::states::States;
@@ -20,11 +21,22 @@ fn common(disk: &SimDisk) -> Arc<Common<Log>> {
 fn common_on(disk: Arc<dyn Disk>) -> Arc<Common<Log>> {
     let incarnations = Incarnations::open(&SimDisk::new(1), "/returned".into(), Incarnation(1)).unwrap();
     let (make, workers) = (Box::new(|_: &crate::Place<'_>| Ok(Log::default())), Arc::new(Inline));
-    let machines = Machines { make, workers, dir: "/machines".into(), has_real_files: false };
+    let machines = Machines {
+        make,
+        workers,
+        readers: Arc::new(Inline),
+        kind: Kind::of::<Log>(),
+        limits: Default::default(),
+        stopping: Default::default(),
+        export_disk: None,
+        dir: "/machines".into(),
+        has_real_files: false,
+    };
     Arc::new(Common::new(
         MEMBER,
         incarnations,
         States::new(disk, "/states".into()),
+        Divergences::open(Arc::new(SimDisk::new(1)), "/diverged".into()).unwrap(),
         Arc::new(SeededEntropy::new(1)),
         machines,
     ))

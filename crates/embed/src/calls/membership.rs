@@ -33,7 +33,13 @@ impl<M: BatchMachine> Caller<M> {
             && (replica.status().leads || self.asks_leader)
             && members.is_learner(learner)
         {
-            introductions.until_known(learner, &members.voters).await;
+            let known = introductions.until_known(learner, &members.voters);
+            // Without a shorter timeout for this call, the wait ends by itself.
+            if self.timeout >= self.context.settings.request_timeout {
+                known.await;
+            } else if self.context.until(self.deadline(), known).await.is_none() {
+                return Err(CallError::NotReady { reason: format!("{learner} has not connected to all voters yet") });
+            }
         }
         self.change(Change::Promote(learner)).await
     }
@@ -82,7 +88,7 @@ impl<M: BatchMachine> Caller<M> {
             true => self.change_at_leader(Change::Transfer(to)).await?,
             false => context.post(Event::Transfer(self.id(), Some(to)))?,
         }
-        let deadline = context.clock.now() + 2 * context.settings.election_timeout;
+        let deadline = context.clock.now() + self.timeout.min(2 * context.settings.election_timeout);
         while replica.status().leader != Some(to) {
             if context.has_stopped() {
                 return Err(CallError::Stopped);
@@ -114,7 +120,7 @@ impl<M: BatchMachine> Caller<M> {
         let (Ok(change), false) = (change.of_members(), self.asks_leader) else {
             return self.change_at_leader(change).await;
         };
-        let deadline = context.deadline();
+        let deadline = self.deadline();
         loop {
             match self.change_here(change, deadline).await? {
                 Answer::Done => return Ok(()),
@@ -150,13 +156,12 @@ impl<M: BatchMachine> Caller<M> {
     /// Asks the leader for a change, and then again and again how far it is.
     async fn change_at_leader(&self, change: Change) -> Result<(), CallError> {
         let (context, was_made) = (&*self.context, self.shows(change)?);
-        let (deadline, mut id) = (context.deadline(), context.common.entropy.draw());
+        let (deadline, mut id) = (self.deadline(), context.common.entropy.draw());
         // Whether a leader may have begun the present attempt, or an earlier one, without saying what has come of it.
         let (mut is_open, mut has_open_earlier, mut too_early) = (false, false, None);
         // No attempt begins in the last moment, so that the caller learns why the earlier ones were refused.
-        while context.clock.now() + if is_open { Duration::ZERO } else { context.settings.election_timeout / 2 }
-            < deadline
-        {
+        let last_moment = context.settings.election_timeout.min(self.timeout) / 2;
+        while context.clock.now() + if is_open { Duration::ZERO } else { last_moment } < deadline {
             let knows_leader = self.status()?.leader.is_some();
             let answer =
                 if knows_leader { self.ask_leader(Question::Change(id, change), deadline).await? } else { None };

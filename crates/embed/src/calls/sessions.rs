@@ -39,7 +39,7 @@ impl<M: BatchMachine> Caller<M> {
         self.until_created().await;
         self.admit(request)?;
         let (context, mut is_repeated) = (&*self.context, false);
-        let deadline = context.deadline();
+        let deadline = self.deadline();
         let gap = if request == Request::OpenSession { TOKEN_DISTANCE } else { 0 };
         let mut expected = context.common.proposals.expect_after_gap(gap, request.bytes().len())?;
         self.post(expected.token(), request)?;

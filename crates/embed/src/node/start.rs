@@ -2,33 +2,31 @@
 
 use std::collections::BTreeSet;
 use std::net::{SocketAddr, TcpListener};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
-use kontiki_engine::{EngineError, Event, Holding, NewGroup, Runtime, Timings};
-use kontiki_raft::{Configuration, GroupId, NodeId};
+use kontiki_engine::{EngineError, Event, Holding, Runtime, Timings};
+use kontiki_raft::{GroupId, NodeId};
 use kontiki_tls::{Acceptor, Connector};
 use kontiki_transport::{
     Frame, Identity as PeerIdentity, Listener, Options as TransportOptions, Received, Tend, Transport,
 };
 use kontiki_world::entropy;
 use tokio::runtime::Handle;
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 
-use crate::adapter::Adapter;
-use crate::adapter::common::Common;
-use crate::adapter::family::Reservation;
+use crate::adapter::common::Make;
 use crate::addresses::{Addresses, Introductions};
 use crate::batch::{BatchMachine, Failure};
 use crate::builder::Builder;
 use crate::context::{NodeContext, PanicGuard};
 use crate::error::{StartError, io};
-use crate::export;
 use crate::network::{Plug, is_light};
-use crate::node::{Machines, Node, Running, Sockets};
+use crate::node::Node;
+use crate::node::process::{Machines, Process, Running, Sockets};
+use crate::node::transition::Transition;
 use crate::place::Place;
-use crate::states::Checkpoint;
-use crate::storage::{self, Opened};
+use crate::storage::{self, Environment, Opened, Plan};
 use crate::transport::{self, Deliver};
 use crate::unused::undo_on_failure;
 use crate::workers::{Threads, Workers};
@@ -42,6 +40,13 @@ struct Port {
     listener: Option<TcpListener>,
     tls: Option<(Arc<Acceptor>, Arc<Connector>)>,
     addresses: Addresses,
+}
+
+/// A node's data, ready to run. If the start is cancelled, the fields are dropped in this order.
+struct Prepared<M: BatchMachine> {
+    machines: Machines<M>,
+    opened: Opened<M>,
+    port: Port,
 }
 
 /// Sends frames to a member.
@@ -64,52 +69,75 @@ impl<M: BatchMachine> Builder<M> {
     /// durable state machine opens its existing files in [`Place::dir`].
     ///
     /// # Errors
-    /// Same as [`Builder::start`], plus [`StartError::Machine`] if `machine` returns an error.
+    /// Same as [`Builder::start`], plus [`StartError::Machine`] if `machine` returns an error for every group.
+    /// Otherwise only the groups that cannot be opened [fail](crate::Status::failed).
     pub async fn open(
         self,
         machine: impl Fn(&Place<'_>) -> Result<M, Failure> + Send + Sync + 'static,
     ) -> Result<Node<M>, StartError> {
-        let (plan, environment) = (self.plan()?, self.environment(threads()?)?);
-        let (clock, listen) = (Arc::clone(&environment.clock), self.listen.clone());
+        self.launch(Box::new(machine)).await
+    }
+
+    pub(crate) async fn launch(self, make: Make<M>) -> Result<Node<M>, StartError> {
+        let plan = self.plan()?;
+        let environment = self.real_environment()?;
+        let clock = Arc::clone(&environment.clock);
+        let dir = environment.has_real_files.then(|| environment.dir.clone());
         let needed = vec![environment.dir.join("identity"), environment.dir.join("log")];
-        let (tls, peers, imports) = (self.tls.clone(), self.peers.clone(), self.imports.clone());
-        let disk = Arc::clone(&environment.disk);
-        let dir = environment.dir.clone();
-        let open = move || {
-            let tls = tls.map(|tls| tls.read()).transpose()?;
-            let exports = imports.into_iter().map(|(group, path)| Ok((group, export::open(group, path)?)));
-            let exports = exports.collect::<Result<Vec<_>, StartError>>()?;
-            let opened = storage::open(&plan, &environment, Box::new(machine))?;
-            let machines = Machines(Arc::clone(&opened.common));
-            let Opened { engine, common, .. } = &opened;
-            let groups = common.replicas.all();
-            let logged = groups.iter().filter_map(|it| engine.membership(it.id)).flat_map(|it| it.members()).collect();
-            let addresses =
-                Addresses::open(peers, logged, Arc::clone(&common.states.disk), environment.dir.join("addresses"));
-            let listener = listen.map(|address| bind(&address)).transpose()?;
-            let imported = exports.into_iter().map(|(group, export)| import(common, group, export));
-            let imported = imported.collect::<Result<Vec<_>, _>>()?;
-            Ok((machines, opened, imported, Port { listener, tls, addresses }))
+        let builder = Arc::new(self);
+        let shared = Arc::clone(&builder);
+        let open = move |environment: &Environment| {
+            undo_on_failure(&environment.disk, &environment.dir, || shared.prepare(&plan, environment, make))
         };
-        let open = move || undo_on_failure(&disk, &dir, open);
-        let (machines, Opened { mut engine, common, lock }, imported, port) = on_thread(self.member, open).await?;
-        let files = lock.watch(needed, FILES_GONE).map_err(io("start a thread for", self.member))?;
-        let context = NodeContext::new(common, engine.orders(), Arc::clone(&clock), self.settings);
+        let member = builder.member;
+        let Prepared { machines, opened, port } = on_thread(member, environment, open).await?;
+        let Opened { mut engine, common, lock } = opened;
+
+        let files = lock.watch(needed, FILES_GONE).map_err(io("start a thread for", member))?;
+        let context = NodeContext::new(common, engine.orders(), Arc::clone(&clock), builder.settings);
         let address = port.listener.as_ref().and_then(|listener| listener.local_addr().ok());
-        let (send, sockets) = self.connect(&context, port, address).map_err(io("connect", self.member))?;
+        let (send, sockets) = builder.connect(&context, port, address).map_err(io("connect", member))?;
         let guard = PanicGuard(Arc::clone(&context));
         let failed = move |error: EngineError| guard.0.fail(error.to_string());
-        let (inbox, timings) = (Arc::clone(&context.inbox), Arc::new(Timings::default()));
-        let threads = Runtime::start_with(engine, inbox, send, clock, Arc::clone(&timings), failed);
-        let threads = threads.map_err(io("start the threads for", self.member))?;
-        let running = Some(Running { _threads: threads, _machines: machines, sockets, files, _lock: lock });
-        let node = Node { context, address, timings, running };
-        for new in imported {
-            node.add_group(new, false)
-                .await
-                .map_err(|error| StartError::Storage(format!("Builder::import: {error}")))?;
-        }
-        Ok(node)
+        let timings = Arc::new(Timings::default());
+        let threads =
+            Runtime::start_with(engine, Arc::clone(&context.inbox), send, clock, Arc::clone(&timings), failed);
+        let threads = threads.map_err(io("start the threads for", member))?;
+
+        let (release, released) = watch::channel(());
+        let running =
+            Running { sockets, _threads: threads, _machines: machines, files, _lock: lock, _released: release };
+        let process = Process {
+            context,
+            address,
+            timings,
+            unanswered: Default::default(),
+            dir,
+            runtime: Handle::current(),
+            running: Mutex::new(Some(running)),
+            released,
+        };
+        Ok(Node { process: Arc::new(process) })
+    }
+
+    /// Opens the data and the port. This blocks.
+    fn prepare(&self, plan: &Plan, environment: &Environment, make: Make<M>) -> Result<Prepared<M>, StartError> {
+        let tls = self.tls.as_ref().map(|tls| tls.read()).transpose()?;
+        let opened = storage::open(plan, environment, make)?;
+        let machines = Machines(Arc::clone(&opened.common));
+        let Opened { engine, common, .. } = &opened;
+        let groups = common.replicas.all();
+        let logged = groups.iter().filter_map(|it| engine.membership(it.id)).flat_map(|it| it.members()).collect();
+        let disk = Arc::clone(&common.states.disk);
+        let addresses = Addresses::open(self.peers.clone(), logged, disk, environment.dir.join("addresses"));
+        let listener = self.listen.as_deref().map(bind).transpose()?;
+        Ok(Prepared { machines, opened, port: Port { listener, tls, addresses } })
+    }
+
+    fn real_environment(&self) -> Result<Environment, StartError> {
+        let runtime = Handle::try_current()
+            .map_err(|_| StartError::Settings("a node must be started in a tokio runtime".to_owned()))?;
+        self.environment(|| Arc::new(Threads::new(runtime.clone(), self.limits.threads)))
     }
 
     /// Reports what this stopped node's data contains for each group, and therefore what may be lost if you
@@ -133,8 +161,9 @@ impl<M: BatchMachine> Builder<M> {
         self,
         machine: impl Fn(&Place<'_>) -> Result<M, Failure> + Send + Sync + 'static,
     ) -> Result<Vec<Holding>, StartError> {
-        let (plan, environment) = (self.plan()?, self.environment(threads()?)?);
-        on_thread(self.member, move || storage::inspect(plan, &environment, Box::new(machine))).await
+        let plan = self.plan()?;
+        let inspect = move |environment: &Environment| storage::inspect(plan, environment, Box::new(machine));
+        on_thread(self.member, self.real_environment()?, inspect).await
     }
 
     /// Connects the node with the other members in the way that was chosen. Also returns the sockets, if it has some.
@@ -213,40 +242,24 @@ impl<M: BatchMachine> Builder<M> {
 /// because what others free of a thread's memory is often not used again while that thread idles in a pool.
 async fn on_thread<T: Send + 'static>(
     member: NodeId,
-    work: impl FnOnce() -> Result<T, StartError> + Send + 'static,
+    environment: Environment,
+    work: impl FnOnce(&Environment) -> Result<T, StartError> + Send + 'static,
 ) -> Result<T, StartError> {
-    let ((sender, done), runtime) = (oneshot::channel(), Handle::current());
-    let thread = std::thread::Builder::new().name("kontiki-open".to_owned());
+    let (sender, done) = oneshot::channel();
+    let runtime = Handle::current();
+    let cancel = environment.stopping.on_drop();
     let run = move || {
         let _runtime = runtime.enter(); // for state machines that wait for futures
-        drop(sender.send(work()));
+        let _transition = environment.has_real_files.then(|| Transition::begin_after_others(&environment.dir));
+        if !sender.is_closed() {
+            // If the caller goes away meanwhile, this drops the result, which unlocks the directory.
+            drop(sender.send(work(&environment)));
+        }
     };
-    thread.spawn(run).map_err(io("start a thread for", member))?;
-    done.await.map_err(|_| StartError::Storage("cannot open the node's data: a thread panicked".to_owned()))?
-}
-
-fn threads() -> Result<Arc<dyn Workers>, StartError> {
-    let runtime = Handle::try_current()
-        .map_err(|_| StartError::Settings("a node must be started in a tokio runtime".to_owned()))?;
-    Ok(Arc::new(Threads::new(runtime)))
-}
-
-/// The group that begins with an export.
-fn import<M: BatchMachine>(
-    common: &Arc<Common<M>>,
-    group: GroupId,
-    file: Checkpoint,
-) -> Result<NewGroup<Adapter<M>>, StartError> {
-    let reservation = Reservation::if_unknown(common, group).ok_or_else(|| {
-        StartError::Settings(format!(
-            "Builder::import: group {} already exists or once existed on this node. If the group came from this \
-             export, remove the call; otherwise, use an empty data directory",
-            group.0
-        ))
-    })?;
-    let members = common.share(Configuration::of([common.member]));
-    let state = export::load(common, group, &members, file)?;
-    Adapter::new_group(reservation, Some((members, state))).map_err(|source| StartError::Machine { group, source })
+    std::thread::Builder::new().name("kontiki-open".to_owned()).spawn(run).map_err(io("start a thread for", member))?;
+    let result = done.await;
+    cancel.disarm();
+    result.map_err(|_| StartError::Storage("cannot open the node's data: a thread panicked".to_owned()))?
 }
 
 fn bind(address: &str) -> Result<TcpListener, StartError> {

@@ -36,6 +36,11 @@ impl Head {
         Head { meta, children, content: Content::State }
     }
 
+    /// Unlike a checkpoint, an export belongs to no cluster.
+    pub fn is_export(&self) -> bool {
+        self.meta.configuration.voters.is_empty()
+    }
+
     pub fn encode(&self, group: GroupId) -> BytesMut {
         let mut out = BytesMut::new();
         let first: &[u64] = match self.content {
