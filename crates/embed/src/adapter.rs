@@ -25,7 +25,7 @@ use crate::adapter::family::{Born, Reservation};
 use crate::adapter::opening::{Found, Origin};
 use crate::adapter::reading::{Parts, Saved, check_part};
 use crate::adapter::receiving::Receiving;
-use crate::adapter::running::submit;
+use crate::adapter::running::{observe_time, submit};
 use crate::batch::{BatchMachine, Failure};
 use crate::call_error::{CallError, Cause};
 use crate::conflict::Conflict;
@@ -227,6 +227,17 @@ impl<M: BatchMachine> Adapter<M> {
             make(&common, &replica)
         };
         submit(&self.common, &self.replica, Task::Replace(Box::new(replace)));
+    }
+
+    /// Asks a typed state machine for its deadline. It has reported none if it was just opened or loaded.
+    fn refresh_deadline(&self) {
+        if self.common.machines.kind.is_typed {
+            self.change(|common, replica, mut state| {
+                state.apply_empty_batch()?;
+                observe_time(common, replica, &state);
+                Ok(state)
+            });
+        }
     }
 
     fn hand_out(&mut self, entries: Vec<Committed>) {
@@ -444,6 +455,13 @@ impl<M: BatchMachine> EngineMachine for Adapter<M> {
         entry::decode(command).is_some()
     }
 
+    fn stamp(&mut self, payloads: &mut [Bytes]) {
+        let mut now = None;
+        for payload in payloads {
+            entry::stamp(payload, || *now.get_or_insert_with(|| self.common.timers.stamp(self.group())));
+        }
+    }
+
     fn takes_space(&self, _command: &Bytes) -> bool {
         true // nobody else knows what a command does
     }
@@ -550,6 +568,7 @@ impl<M: BatchMachine> EngineMachine for Adapter<M> {
             common.states.complete_removal(replica.id, &request)?;
             common.divergences.remove(replica.id);
             common.divergences.save();
+            common.timers.remove(replica.id);
             common.replicas.remove(replica.id);
             Ok(None)
         }))
@@ -559,6 +578,9 @@ impl<M: BatchMachine> EngineMachine for Adapter<M> {
         self.work.take_if(|work| work.is_done());
         if self.replica.observe(self.common.member, &progress) {
             self.common.leader_changes.fetch_add(1, Relaxed);
+            if progress.leader == Some(self.common.member) {
+                self.refresh_deadline();
+            }
             let (group, leader, term) = (self.group().0, progress.leader.map(|id| id.0), progress.term.0);
             // The elections of thousands of groups would flood a log.
             match self.common.replicas.are_several() {

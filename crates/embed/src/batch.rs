@@ -7,6 +7,8 @@ use bytes::Bytes;
 use kontiki_raft::{GroupId, Index};
 
 use crate::machine::{Snapshot, StateMachine};
+use crate::time::Timestamp;
+use crate::timeline::{Effect, Moment};
 
 /// A failure of the state machine on this member. Any error converts into this type, so `?` works.
 pub type Failure = Box<dyn std::error::Error + Send + Sync>;
@@ -27,11 +29,15 @@ pub type Failure = Box<dyn std::error::Error + Send + Sync>;
 ///    the applied log position and the sessions. A crash may lose the most recent transactions, but never part of one.
 /// 3. Once [`make_durable`](BatchMachine::make_durable) returns, everything applied so far must survive a crash.
 ///
-/// At startup, the node then replays only the commands that the database lacks. `examples/sqlite.rs` is a complete
-/// service.
+/// At startup, the node then replays only the commands that the database lacks. New code should implement
+/// `typed::Durable` instead.
+#[diagnostic::on_unimplemented(
+    note = "for a `typed::StateMachine`, import `Node`, `Builder` and `Group` from `kontiki_embed::typed`"
+)]
 pub trait BatchMachine: Send + Sized + 'static {
     /// True if the state machine persists its own state. Otherwise the node saves its snapshots, and the state machine
     /// **must be empty at every startup**, because it receives the last snapshot and all later commands.
+    #[deprecated(since = "0.1.3", note = "implement `typed::Durable`, which the compiler checks")]
     const DURABLE: bool = false;
 
     /// Executes committed commands in order. The implementation must end with [`Batch::finish`] or
@@ -70,6 +76,7 @@ pub trait BatchMachine: Send + Sized + 'static {
     ///
     /// # Errors
     /// If the records cannot be read.
+    #[deprecated(since = "0.1.3", note = "implement `typed::Durable`, which the compiler checks")]
     fn stored_records(&mut self) -> Result<Vec<Record>, Failure> {
         Err("a durable state machine must implement BatchMachine::stored_records".into())
     }
@@ -79,6 +86,7 @@ pub trait BatchMachine: Send + Sized + 'static {
     ///
     /// # Errors
     /// If the batches cannot be made durable. The replica stops, and the commands remain in the log.
+    #[deprecated(since = "0.1.3", note = "implement `typed::Durable`, which the compiler checks")]
     fn make_durable(&mut self) -> Result<(), Failure> {
         Err("a durable state machine must implement BatchMachine::make_durable".into())
     }
@@ -95,7 +103,9 @@ pub trait BatchMachine: Send + Sized + 'static {
 
 impl<M: StateMachine> BatchMachine for M {
     fn apply_batch(&mut self, batch: Batch<'_>) -> Result<Applied, Failure> {
-        batch.apply_each(|command| Ok(Outcome { result: self.apply(command.bytes), digest: self.state_digest() }))
+        batch.apply_each(|command| {
+            Ok(Outcome { result: self.apply(command.bytes), digest: self.state_digest(), effect: Effect::default() })
+        })
     }
 
     fn save_snapshot(&self) -> Result<Snapshot, Failure> {
@@ -119,6 +129,27 @@ pub struct Command<'a> {
     pub index: Index,
     /// The proposed bytes.
     pub bytes: &'a [u8],
+    pub(crate) moment: Moment,
+    pub(crate) purpose: Purpose,
+}
+
+/// What a typed state machine must do with an entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// Execute the command, and return its result for a caller or a session.
+    Answer,
+    /// Execute the command. Nobody on this member needs its result.
+    Replicate,
+    /// Only check the deadline.
+    Tick,
+}
+
+/// The failure of a state machine at a particular command.
+#[derive(Debug, thiserror::Error)]
+#[error("at command {}: {source}", index.0)]
+struct AtCommand {
+    index: Index,
+    source: Failure,
 }
 
 /// The outcome of a command. Anything that converts into [`Bytes`] also converts into this type.
@@ -126,6 +157,7 @@ pub struct Command<'a> {
 pub struct Outcome {
     pub(crate) result: Bytes,
     pub(crate) digest: Option<u64>,
+    pub(crate) effect: Effect,
 }
 
 impl Outcome {
@@ -139,7 +171,7 @@ impl Outcome {
 
 impl<B: Into<Bytes>> From<B> for Outcome {
     fn from(result: B) -> Outcome {
-        Outcome { result: result.into(), digest: None }
+        Outcome { result: result.into(), digest: None, effect: Effect::default() }
     }
 }
 
@@ -174,7 +206,7 @@ impl<'a> Batch<'a> {
     pub fn finish(self, outcomes: impl IntoIterator<Item = impl Into<Outcome>>) -> Applied {
         let outcomes: Vec<Outcome> = outcomes.into_iter().map(Into::into).collect();
         assert_eq!(outcomes.len(), self.commands.len(), "Batch::finish needs one outcome for each command");
-        Applied { records: (self.finish)(outcomes) }
+        Applied { records: (self.finish)(outcomes), deadline: None }
     }
 
     /// Calls `apply` for each command, and completes the batch.
@@ -187,9 +219,9 @@ impl<'a> Batch<'a> {
     ) -> Result<Applied, Failure> {
         let mut outcomes = Vec::with_capacity(self.commands.len());
         for command in self.commands {
-            outcomes.push(apply(*command).map_err(|error| format!("at command {}: {error}", command.index.0))?.into());
+            outcomes.push(apply(*command).map_err(|source| AtCommand { index: command.index, source })?.into());
         }
-        Ok(Applied { records: (self.finish)(outcomes) })
+        Ok(Applied { records: (self.finish)(outcomes), deadline: None })
     }
 }
 
@@ -204,6 +236,8 @@ impl fmt::Debug for Batch<'_> {
 #[must_use = "return it from `apply_batch`"]
 pub struct Applied {
     records: Vec<Record>,
+    /// The next deadline of a typed state machine.
+    pub(crate) deadline: Option<Timestamp>,
 }
 
 impl Applied {

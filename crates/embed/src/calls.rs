@@ -2,9 +2,11 @@
 
 mod export;
 mod membership;
+#[cfg(feature = "serde")]
+mod progress;
 mod reading;
 pub mod report;
-mod sessions;
+pub mod sessions;
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};
@@ -68,12 +70,12 @@ impl<M: BatchMachine> Caller<M> {
     }
 
     pub async fn propose(&self, command: impl AsRef<[u8]>) -> Result<Bytes, CallError> {
-        self.execute(Request::Apply(command.as_ref())).await
+        self.execute(self.deadline(), Request::Apply(command.as_ref())).await
     }
 
     pub async fn split(&self, argument: impl AsRef<[u8]>) -> Result<Caller<M>, CallError> {
         let new = GroupId((self.context.common.entropy.draw() | 1 << 63).min(u64::MAX - 1));
-        self.execute(Request::Split(new, argument.as_ref())).await?;
+        self.execute(self.deadline(), Request::Split(new, argument.as_ref())).await?;
         Ok(self.sibling(new))
     }
 
@@ -81,8 +83,7 @@ impl<M: BatchMachine> Caller<M> {
         Caller { timeout: self.timeout, ..Caller::new(Arc::clone(&self.context), id) }
     }
 
-    pub async fn execute(&self, request: Request<'_>) -> Result<Bytes, CallError> {
-        let deadline = self.deadline();
+    pub async fn execute(&self, deadline: Duration, request: Request<'_>) -> Result<Bytes, CallError> {
         self.until_created().await;
         self.admit(request)?;
         let propose = |token| self.post(token, request);

@@ -15,8 +15,10 @@ use crate::adapter::common::{Common, Signal};
 use crate::addresses::Introductions;
 use crate::batch::BatchMachine;
 use crate::call_error::CallError;
+use crate::entry::{self, Proposer, Request};
 use crate::remote::{Answer, Change, endangers};
 use crate::settings::Settings;
+use crate::time::Timestamp;
 
 /// What a node and the handles of its groups share.
 pub struct NodeContext<M: BatchMachine> {
@@ -100,6 +102,31 @@ impl<M: BatchMachine> NodeContext<M> {
         });
     }
 
+    /// Appends a tick to each group that this node leads when its deadline passes. Returns when the node stops.
+    pub async fn run_timers(self: Arc<Self>) {
+        let Common { member, timers, replicas, proposals, .. } = &*self.common;
+        // A tick can be refused or lost. But if the state machine is behind, the last one is probably in its queue.
+        let retry_after = |group| {
+            let status = replicas.get(group)?.status();
+            let is_behind = status.applied < status.committed;
+            status.leads.then_some(if is_behind {
+                self.settings.election_timeout
+            } else {
+                self.settings.heartbeat_interval
+            })
+        };
+        while !self.has_stopped() {
+            while let Some(group) = timers.next_due(retry_after) {
+                let proposer = Proposer { member: *member, token: proposals.unused_token() };
+                let payload = entry::encode(proposer, Request::Tick(Timestamp::default()));
+                if !self.inbox.post(Event::Propose { group, payload }) {
+                    return;
+                }
+            }
+            timers.wait().await;
+        }
+    }
+
     /// Runs work that may block or runs the program's code, on the threads for state machines.
     pub async fn on_worker<T: Send + 'static>(
         &self,
@@ -158,6 +185,7 @@ impl<M: BatchMachine> NodeContext<M> {
         self.common.machines.stopping.raise();
         self.common.proposals.stop();
         self.common.changes.stop();
+        self.common.timers.changed.notify_one();
         for replica in self.common.replicas.all() {
             replica.end_waiting();
         }

@@ -8,11 +8,14 @@ use kontiki_raft::{Configuration, GroupId, Incarnation, Index, LogPosition, Node
 
 use crate::batch::Record;
 use crate::checked::{Reader, image};
-use crate::entry::{self, Proposer, Request};
-use crate::mark::{Mark, Owner};
-use crate::sessions::Sessions;
+use crate::entry::{self, Condition, Proposer, Request};
+use crate::mark::{Mark, Owner, Recorded};
+use crate::sessions::{SESSIONS_MAX, Sessions};
+use crate::state::preamble::{self, Preamble};
 use crate::states::bundle;
 use crate::states::head::{Content, Head};
+use crate::time::Timestamp;
+use crate::timeline::{Effect, Timeline};
 
 /// Builds a checkpoint file with these blocks.
 pub fn checkpoint_of_blocks(blocks: &[&[u8]]) -> Bytes {
@@ -24,7 +27,10 @@ pub fn reencode_checkpoint(file: Bytes) -> Option<Bytes> {
     let mut reader = Reader::of_image(file).ok()?;
     let (group, head) = Head::read_any(&mut reader).ok()?;
     let sessions = match head.content {
-        Content::SessionsAndState => Sessions::read(&mut reader).ok()?.encode(),
+        Content::SessionsAndState => {
+            let Preamble { timeline, sessions } = preamble::read(&mut reader).ok()?;
+            preamble::encode(timeline.as_ref(), &sessions)
+        }
         Content::State | Content::Nothing => Vec::new(),
     };
     let mut state = Vec::new();
@@ -41,8 +47,8 @@ pub fn reencode_bundle(file: Bytes) -> Bytes {
 /// Decodes the values that a durable state machine has stored, in the order of their keys, and encodes the first one again.
 pub fn reencode_mark(values: &[&[u8]]) -> Option<Vec<u8>> {
     let records = (0..).zip(values).map(|(key, value)| Record { key, value: value.to_vec() }).collect();
-    let (mark, mut sessions) = Mark::read(records).ok()??;
-    Some(mark.records(&mut sessions).swap_remove(0).value)
+    let Recorded { mark, mut sessions, mut timeline } = Mark::read(records).ok()??;
+    Some(mark.records(&mut sessions, timeline.as_mut()).swap_remove(0).value)
 }
 
 /// Decodes a log entry without the engine's tag, and encodes it again.
@@ -69,29 +75,40 @@ pub fn samples() -> Samples {
     let position = LogPosition { term: Term(2), index: Index(9) };
     let meta = SnapshotMeta { position, configuration: Arc::new(Configuration::of([NodeId(1), NodeId(2)])) };
     let mut sessions = Sessions::default();
-    let closed = sessions.open(Index(3), 30);
-    let session = sessions.open(Index(4), 40);
+    let closed = sessions.open(Index(3), 30, SESSIONS_MAX);
+    let session = sessions.open(Index(4), 40, SESSIONS_MAX);
     sessions.admit(Index(5), session, 1, b"command");
     sessions.keep(session, b"result");
     sessions.close(closed);
+    let mut timeline = Timeline::default();
+    timeline.note(Index(4), Effect::SKIPPED);
 
     let head = |content, children| Head { meta: meta.clone(), children, content }.encode(group).to_vec();
     let checkpoints = vec![
         vec![head(Content::State, Vec::new()), b"state".to_vec()],
         vec![head(Content::SessionsAndState, vec![GroupId(8)]), sessions.encode(), b"state".to_vec()],
         vec![head(Content::Nothing, Vec::new())],
+        vec![
+            head(Content::SessionsAndState, Vec::new()),
+            preamble::encode(Some(&timeline), &sessions),
+            b"state".to_vec(),
+        ],
     ];
     let file = image(&[&checkpoints[0][0], &checkpoints[0][1]]);
     let bundle = bundle::encode(&[(group, file.clone()), (GroupId(8), file)].into());
 
     let owner = Owner { group, member: NodeId(1), incarnation: Incarnation(5) };
-    let records = Mark { owner, meta }.records(&mut sessions).into_iter().map(|record| record.value).collect();
+    let records = Mark { owner, meta }.records(&mut sessions, None).into_iter().map(|record| record.value).collect();
 
     let proposer = Proposer { member: NodeId(1), token: 6 };
     let requests = [
         Request::Apply(b"command"),
         Request::Split(GroupId(8), b"key"),
         Request::OpenSession,
+        Request::OpenSessionWithin(9),
+        Request::Resolve { session, serial: 1 },
+        Request::Tick(Timestamp::from_millis(7)),
+        Request::Timed { time: Timestamp::from_millis(7), condition: Condition::InTerm(Term(2)), command: b"command" },
         Request::CloseSession(session),
         Request::ApplyOnce { session, serial: 1, command: b"command" },
     ];

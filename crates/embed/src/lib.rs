@@ -229,6 +229,8 @@
 //! injects crashes, disk corruption and message loss. `examples/simulator.rs` is a complete test.
 
 #![cfg(unix)]
+#![cfg_attr(docsrs, feature(doc_cfg))]
+#![warn(unnameable_types, missing_debug_implementations)]
 
 mod adapter;
 mod addresses;
@@ -241,6 +243,8 @@ mod conflict;
 mod context;
 mod digests;
 mod divergences;
+#[cfg(feature = "serde")]
+mod encoding;
 mod entry;
 mod error;
 mod forced;
@@ -276,11 +280,16 @@ mod storage;
 mod task_queue;
 #[cfg(test)]
 mod tests;
+mod time;
+mod timeline;
+mod timers;
 #[cfg(feature = "tls")]
 mod tls;
 mod transport;
 #[cfg(feature = "serde")]
-mod typed;
+pub mod typed;
+#[cfg(feature = "serde")]
+mod typed_command;
 mod unused;
 mod views;
 mod waiting;
@@ -310,11 +319,13 @@ pub use sessions::SessionId;
 pub use settings::Settings;
 #[cfg(feature = "simulator")]
 pub use simulator::{Client, Simulation, SimulationFailure};
+pub use time::Timestamp;
 #[cfg(feature = "tls")]
 pub use tls::Tls;
 pub use transport::{BadMessage, Inbox, Transport};
 #[cfg(feature = "serde")]
-pub use typed::{Encoded, TypedCommand};
+#[allow(deprecated)]
+pub use typed_command::{Encoded, TypedCommand};
 
 /// Runs the examples in the README as tests.
 #[cfg(doctest)]

@@ -8,7 +8,7 @@ use kontiki_world::Disk;
 
 use crate::batch::Failure;
 
-/// The argument that the function passed to [`Builder::open`](crate::Builder::open) receives to open a group's state
+/// The argument that the function passed to `Builder::open` receives to open a group's state
 /// machine.
 #[derive(Debug)]
 pub struct Place<'a> {
@@ -31,7 +31,7 @@ impl Place<'_> {
     /// dropped first.
     ///
     /// # Errors
-    /// If the state machine is not [durable](crate::BatchMachine::DURABLE), or the node has no real disk.
+    /// If the state machine is not durable, or the node has no real disk.
     pub fn dir(&self) -> Result<&Path, Failure> {
         let (_, dir) = self.disk()?;
         match self.is_real {
@@ -47,10 +47,10 @@ impl Place<'_> {
     /// disk also works in memory, and in the simulator, which injects power failures and corruption.
     ///
     /// # Errors
-    /// If the state machine is not [durable](crate::BatchMachine::DURABLE).
+    /// If the state machine is not durable.
     pub fn disk(&self) -> Result<(&Arc<dyn Disk>, &Path), Failure> {
         let dir =
-            self.dir.as_deref().ok_or("only a durable state machine has a directory: set BatchMachine::DURABLE")?;
+            self.dir.as_deref().ok_or("only a durable state machine has a directory: set `type Storage = OnDisk`")?;
         Ok((self.disk, dir))
     }
 }

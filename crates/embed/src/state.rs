@@ -1,19 +1,25 @@
 //! The replicated state of a group: the program's state machine, and what the node keeps beside it.
 
+mod applying;
+pub mod preamble;
+
 use std::io::Read;
-use std::sync::Arc;
 
 use bytes::Bytes;
-use kontiki_engine::Committed;
-use kontiki_raft::{GroupId, Index, LogPosition, NodeId, SnapshotMeta};
+use kontiki_raft::{GroupId, Index, SnapshotMeta};
 
-use crate::batch::{Batch, BatchMachine, Command, Failure, Outcome};
+use crate::batch::{BatchMachine, Failure};
 use crate::call_error::CallError;
-use crate::entry::{self, Request};
 use crate::machine::Snapshot;
-use crate::mark::Mark;
-use crate::sessions::{Admission, Sessions};
+use crate::mark::{Mark, Recorded};
+use crate::sessions::Sessions;
+use crate::state::preamble::Preamble;
 use crate::states::head::{Content, Head};
+use crate::time::Timestamp;
+use crate::timeline::{Effect, Timeline};
+
+/// As the horizon of a timeline, stands for the position of the checkpoint from which it is loaded.
+const UNTIL_LOADED: Index = Index(u64::MAX);
 
 pub struct State<M> {
     pub machine: M,
@@ -30,6 +36,22 @@ struct Books {
     mark: Option<Mark>,
     /// True once it has shown that it stores its records.
     keeps_records: bool,
+    /// A byte-level state machine has one only if typed members of its group have proposed commands.
+    timeline: Option<Timeline>,
+    is_typed: bool,
+    /// The deadline that the state machine reported after its last batch.
+    deadline: Option<Timestamp>,
+}
+
+impl Books {
+    fn note(&mut self, index: Index, effect: Effect) {
+        match &mut self.timeline {
+            Some(timeline) if self.is_typed => timeline.note(index, effect),
+            // A byte-level state machine does not say which commands it rejects.
+            Some(timeline) => timeline.forget_through(index),
+            None => {}
+        }
+    }
 }
 
 /// What comes of a batch.
@@ -40,23 +62,58 @@ pub struct Results {
     pub digests: Vec<(Index, u64)>,
 }
 
-/// How an entry gets its result.
-enum Step {
-    /// From the state machine. A session keeps it.
-    Execute(Index, Option<u64>),
-    /// From this session.
-    Repeat(u64),
-    Known(Result<Bytes, CallError>),
-}
-
 impl<M: BatchMachine> State<M> {
     pub fn new(machine: M) -> State<M> {
         State { machine, books: None }
     }
 
     /// A durable state machine, which has what the mark says.
-    pub fn durable(machine: M, mark: Mark, sessions: Sessions) -> State<M> {
-        State { machine, books: Some(Box::new(Books { sessions, mark: Some(mark), ..Books::default() })) }
+    pub fn durable(machine: M, Recorded { mark, sessions, timeline }: Recorded) -> State<M> {
+        State { machine, books: Some(Box::new(Books { sessions, timeline, mark: Some(mark), ..Books::default() })) }
+    }
+
+    /// Marks the state machine as typed, so that it gets ticks and has a timeline.
+    pub fn typed_if(mut self, is_typed: bool) -> State<M> {
+        if is_typed {
+            let applied = self.mark().map(|mark| mark.meta.position.index).unwrap_or_default();
+            let books = self.books.get_or_insert_default();
+            books.is_typed = true;
+            books.timeline.get_or_insert_with(|| Timeline::after(applied, Default::default()));
+        }
+        self
+    }
+
+    fn is_typed(&self) -> bool {
+        self.books.as_ref().is_some_and(|books| books.is_typed)
+    }
+
+    pub fn timeline(&self) -> Option<&Timeline> {
+        self.books.as_ref()?.timeline.as_ref()
+    }
+
+    fn timeline_mut(&mut self) -> Option<&mut Timeline> {
+        self.books.as_mut()?.timeline.as_mut()
+    }
+
+    pub fn deadline(&self) -> Option<Timestamp> {
+        self.books.as_ref()?.deadline
+    }
+
+    /// Executes the split at `index`, and returns the state of the new group, whose time continues from here.
+    pub fn split(&mut self, index: Index, child: GroupId, argument: &[u8]) -> Result<State<M>, String> {
+        let part = match self.is_durable() {
+            true => Err("a durable state machine cannot be split".to_owned()),
+            false => self.machine.split_state(child, argument),
+        };
+        if let Some(books) = &mut self.books {
+            books.note(index, if part.is_ok() { Effect::default() } else { Effect::SKIPPED });
+        }
+        let mut state = State::new(part?);
+        self.add_children(&[child]);
+        if let Some(timeline) = self.timeline() {
+            state.books.get_or_insert_default().timeline = Some(Timeline::after(Index(0), timeline.now));
+        }
+        Ok(state.typed_if(self.is_typed()))
     }
 
     fn is_durable(&self) -> bool {
@@ -83,100 +140,17 @@ impl<M: BatchMachine> State<M> {
         }
     }
 
-    /// Executes entries, of which none is a split.
-    pub fn apply(&mut self, own: NodeId, entries: &[Committed]) -> Result<Results, Failure> {
-        let (mut commands, mut steps) = (Vec::with_capacity(entries.len()), Vec::with_capacity(entries.len()));
-        for Committed { index, term, command, configuration } in entries {
-            if let Some(Mark { meta, .. }) = self.books.as_mut().and_then(|books| books.mark.as_mut()) {
-                assert!(*index > meta.position.index, "a durable state machine gets no entry twice");
-                meta.position = LogPosition { term: *term, index: *index };
-                meta.configuration = Arc::clone(configuration.as_ref().unwrap_or(&meta.configuration));
-            }
-            let Some(command) = command else { continue };
-            let unknown = || format!("entry {index} was written by a newer version of kontiki-embed: run that version");
-            let (proposer, request) = entry::decode(command).ok_or_else(unknown)?;
-            let step = self.admit(*index, proposer.token, request);
-            if let Step::Execute(index, _) = step {
-                commands.push(Command { index, bytes: request.bytes() });
-            }
-            steps.push(((proposer.member == own).then_some(proposer.token), step));
-        }
-        // What changes in the sessions is stored before anybody hears of it. Raft's own entries can wait for the next command.
-        let has_work = if self.is_durable() { !steps.is_empty() } else { !commands.is_empty() };
-        self.execute(&commands, steps, has_work)
-    }
-
-    fn admit(&mut self, index: Index, token: u64, request: Request<'_>) -> Step {
-        match request {
-            Request::Apply(_) => Step::Execute(index, None),
-            Request::Split(..) => unreachable!("a split is a task of its own"),
-            Request::OpenSession => Step::Known(Ok(self.sessions().open(index, token).to_le_bytes().to_vec().into())),
-            Request::CloseSession(session) => {
-                self.sessions().close(session);
-                Step::Known(Ok(Bytes::new()))
-            }
-            Request::ApplyOnce { session, serial, command } => {
-                match self.sessions().admit(index, session, serial, command) {
-                    Admission::New => Step::Execute(index, Some(session)),
-                    Admission::Repeated => Step::Repeat(session),
-                    Admission::Refused(error) => Step::Known(Err(error)),
-                }
-            }
-        }
-    }
-
-    fn sessions(&mut self) -> &mut Sessions {
-        &mut self.books.get_or_insert_default().sessions
-    }
-
-    /// Gives a batch to the state machine, if it has work. Each step comes with the token of its caller at this member.
-    fn execute(
-        &mut self,
-        commands: &[Command<'_>],
-        mut steps: Vec<(Option<u64>, Step)>,
-        has_work: bool,
-    ) -> Result<Results, Failure> {
-        let (State { machine, books }, mut results) = (&mut *self, Results::default());
-        let mut finish = |outcomes: Vec<Outcome>| {
-            let mut outcomes = outcomes.into_iter();
-            for (token, step) in steps.drain(..) {
-                let result = match step {
-                    Step::Execute(index, session) => {
-                        let Outcome { result, digest } = outcomes.next().expect("each command has an outcome");
-                        results.digests.extend(digest.map(|digest| (index, digest)));
-                        if let Some(session) = session {
-                            books.get_or_insert_default().sessions.keep(session, &result);
-                        }
-                        Ok(result)
-                    }
-                    Step::Repeat(session) => books.get_or_insert_default().sessions.result(session),
-                    Step::Known(result) => result,
-                };
-                results.answers.extend(token.map(|token| (token, result)));
-            }
-            match books.as_deref_mut() {
-                Some(Books { mark: Some(mark), sessions, .. }) => mark.records(sessions),
-                Some(_) | None => Vec::new(),
-            }
-        };
-        if has_work {
-            drop(machine.apply_batch(Batch { commands, finish: &mut finish })?);
-            self.check_records()?;
-        } else {
-            finish(Vec::new());
-        }
-        Ok(results)
-    }
-
     /// A state machine that forgets its records would execute all commands again after a restart. The first batch shows that.
+    #[allow(deprecated, reason = "the typed API is built on the same methods")]
     fn check_records(&mut self) -> Result<(), Failure> {
         if let Some(Books { mark: Some(mark), keeps_records, .. }) = self.books.as_deref_mut()
             && !std::mem::replace(keeps_records, true)
             && Mark::read(self.machine.stored_records()?)?
-                .is_none_or(|(stored, _)| stored.meta.position != mark.meta.position)
+                .is_none_or(|stored| stored.mark.meta.position != mark.meta.position)
         {
-            return Err("`stored_records` did not return the records of the last batch: store Applied::records in \
-                        `apply_batch`, overwriting any existing record with the same key"
+            return Err("the state machine did not return the records of its last batch: store the records in \
+                        Durable::commit (or store Applied::records in `apply_batch`), overwriting any existing record \
+                        with the same key"
                 .into());
         }
         Ok(())
@@ -184,6 +158,7 @@ impl<M: BatchMachine> State<M> {
 
     /// The head and the content of a checkpoint at `meta`, where the state must be. A durable state machine makes itself durable
     /// instead, and its checkpoint is only a note of that.
+    #[allow(deprecated, reason = "the typed API is built on the same methods")]
     pub fn checkpoint(&mut self, meta: SnapshotMeta) -> Result<(Head, Snapshot), Failure> {
         if !self.is_durable() {
             return self.snapshot(meta);
@@ -197,34 +172,62 @@ impl<M: BatchMachine> State<M> {
         let mark = self.books.as_mut().and_then(|books| books.mark.as_mut()).expect("a durable state has a mark");
         assert!(mark.meta.position.index <= meta.position.index, "a mark never goes back");
         mark.meta = meta.clone();
-        self.execute(&[], Vec::new(), true).map(drop)
+        self.apply_empty_batch()
+    }
+
+    /// Forgets the effects of the entries up to `index`, which the log no longer retains. Call this right after a
+    /// checkpoint, when a durable state machine has stored all pages.
+    pub fn prune_timeline(&mut self, index: Index) {
+        if let Some(timeline) = self.timeline_mut() {
+            timeline.prune(index);
+        }
     }
 
     /// The complete state, which must be at `meta`.
     pub fn snapshot(&self, meta: SnapshotMeta) -> Result<(Head, Snapshot), Failure> {
-        let (head, snapshot) = (Head::of_state(meta, self.children().to_vec()), self.machine.save_snapshot()?);
-        Ok(match self.books.as_ref().map(|books| &books.sessions).filter(|sessions| sessions.slots() > 0) {
-            Some(sessions) => (Head { content: Content::SessionsAndState, ..head }, snapshot.after(sessions.encode())),
-            None => (head, snapshot),
-        })
+        let books = self.books.as_ref().filter(|books| books.sessions.slots() > 0 || books.timeline.is_some());
+        let preamble = books.map(|books| preamble::encode(books.timeline.as_ref(), &books.sessions));
+        self.save(Head::of_state(meta, self.children().to_vec()), preamble)
     }
 
     /// The same without sessions and child groups, which do not exist in a restored cluster.
     pub fn export(&self, meta: SnapshotMeta) -> Result<(Head, Snapshot), Failure> {
-        Ok((Head::of_state(meta, Vec::new()), self.machine.save_snapshot()?))
+        // The import chooses the next index. No subscription can continue from before it.
+        let timeline = self.timeline().map(|timeline| Timeline::after(UNTIL_LOADED, timeline.now));
+        let preamble = timeline.map(|timeline| preamble::encode(Some(&timeline), &Sessions::default()));
+        self.save(Head::of_state(meta, Vec::new()), preamble)
+    }
+
+    fn save(&self, head: Head, preamble: Option<Vec<u8>>) -> Result<(Head, Snapshot), Failure> {
+        let snapshot = self.machine.save_snapshot()?;
+        Ok(match preamble {
+            Some(preamble) => (Head { content: Content::SessionsAndState, ..head }, snapshot.after(preamble)),
+            None => (head, snapshot),
+        })
     }
 
     /// Reads what follows a head into a new state.
     pub fn load(&mut self, head: &Head, from: &mut dyn Read) -> Result<(), Failure> {
         self.add_children(&head.children);
+        if let Some(timeline) = self.timeline_mut() {
+            timeline.horizon = UNTIL_LOADED; // unless the checkpoint brings its own
+        }
         match head.content {
             Content::State => {}
-            Content::SessionsAndState => *self.sessions() = Sessions::read(from)?,
+            Content::SessionsAndState => {
+                let Preamble { timeline, sessions } = preamble::read(from)?;
+                let books = self.books.get_or_insert_default();
+                books.sessions = sessions;
+                books.timeline = timeline.or(books.timeline.take());
+            }
             Content::Nothing => {
-                return Err("the checkpoint contains no state, because it was written for a durable state machine \
-                            (BatchMachine::DURABLE), which stores its state in its own files"
+                return Err("the checkpoint contains no state, because it was written for a durable state machine, \
+                            which stores its state in its own files"
                     .into());
             }
+        }
+        if let Some(timeline) = self.timeline_mut().filter(|timeline| timeline.horizon == UNTIL_LOADED) {
+            timeline.forget_through(head.meta.position.index);
         }
         self.machine.load_snapshot(from)?;
         // The records that may have come with the snapshot are those of its sender.

@@ -129,7 +129,15 @@ fn open_as<M: BatchMachine>(
     let incarnations = Incarnations::open(&**disk, dir.join("returned"), identity.incarnation)?;
     let divergences = Divergences::open(Arc::clone(disk), dir.join("diverged"))?;
     let machines = machines(plan, environment, make);
-    let common = Arc::new(Common::new(plan.member, incarnations, states, divergences, Arc::clone(entropy), machines));
+    let common = Arc::new(Common::new(
+        plan.member,
+        incarnations,
+        states,
+        divergences,
+        Arc::clone(clock),
+        Arc::clone(entropy),
+        machines,
+    ));
 
     let mut stored = common.states.list()?;
     imports.begin(&**disk, |group| {

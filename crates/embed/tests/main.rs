@@ -18,4 +18,5 @@ mod split_brain;
 mod sqlite;
 mod support;
 mod threads;
-mod typed;
+#[allow(deprecated)]
+mod typed_command;

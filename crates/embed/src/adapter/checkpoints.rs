@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use kontiki_engine::{CheckpointJob, MachineError, SnapshotSource};
-use kontiki_raft::{LogPosition, SnapshotMeta};
+use kontiki_raft::{Index, LogPosition, SnapshotMeta};
 use kontiki_world::data_dir::give_name;
 
 use crate::adapter::common::Signal;
@@ -94,7 +94,9 @@ impl<M: BatchMachine> Adapter<M> {
             let (meta, content) = (meta.clone(), Arc::default());
             self.work().capture = Some(Capture { at: meta.position, content: Arc::clone(&content) });
             self.change(move |common, replica, mut state| {
+                let unretained = Index(meta.position.index.0.saturating_sub(common.machines.limits.retained_entries));
                 let captured = state.checkpoint(meta)?;
+                state.prune_timeline(unretained);
                 *lock(&content) = Some(captured);
                 common.signal(replica.id, Signal::Wake);
                 Ok(state)

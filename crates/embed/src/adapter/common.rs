@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use bytes::Bytes;
 use kontiki_engine::{ChangeOutcome, Configurations};
 use kontiki_raft::{Configuration, GroupId, NodeId};
-use kontiki_world::{Disk, Entropy};
+use kontiki_world::{Clock, Disk, Entropy};
 
 use crate::batch::{BatchMachine, Failure};
 use crate::call_error::CallError;
@@ -20,6 +20,7 @@ use crate::remote::{Change, Changes};
 use crate::replica::Replica;
 use crate::replicas::Replicas;
 use crate::states::States;
+use crate::timers::Timers;
 use crate::views::Views;
 use crate::waiting::{Waiting, lock};
 use crate::workers::Workers;
@@ -31,11 +32,13 @@ pub type Make<M> = Box<dyn Fn(&Place<'_>) -> Result<M, Failure> + Send + Sync>;
 #[derive(Clone, Copy, Debug)]
 pub struct Kind {
     pub is_durable: bool,
+    pub is_typed: bool,
 }
 
 impl Kind {
+    #[allow(deprecated, reason = "the typed API is built on the same methods")]
     pub fn of<M: BatchMachine>() -> Kind {
-        Kind { is_durable: M::DURABLE }
+        Kind { is_durable: M::DURABLE, is_typed: false }
     }
 }
 
@@ -81,6 +84,7 @@ pub struct Common<M> {
     pub states: States,
     pub divergences: Divergences,
     pub views: Views,
+    pub timers: Timers,
     pub renaming_export: Mutex<()>,
     configurations: Mutex<Configurations>,
     /// Set when the members of a group may have changed.
@@ -105,6 +109,7 @@ impl<M> Common<M> {
         incarnations: Incarnations,
         states: States,
         divergences: Divergences,
+        clock: Arc<dyn Clock>,
         entropy: Arc<dyn Entropy>,
         machines: Machines<M>,
     ) -> Common<M> {
@@ -115,6 +120,7 @@ impl<M> Common<M> {
             states,
             divergences,
             views: Views::default(),
+            timers: Timers::new(clock),
             renaming_export: Mutex::default(),
             configurations: Mutex::default(),
             has_other_members: AtomicBool::new(true),

@@ -95,19 +95,14 @@ impl<M: BatchMachine> Adapter<M> {
         let (members, born) = (self.replica.configuration(), self.born());
         let creator = (proposer.member == self.common.member).then_some(proposer.token);
         self.change(move |common, replica, mut state| {
-            let part = match common.is_durable() {
-                true => Err("a durable state machine cannot be split".to_owned()),
-                false => state.machine.split_state(child, &argument),
-            };
+            let part = state.split(index, child, &argument);
             replica.note_applied(index, 1, Vec::new());
             let refuse = |error| common.proposals.answer(creator.map(|token| (token, Err(error))));
             match part {
                 Err(reason) => refuse(CallError::SplitRefused { reason }),
                 Ok(part) => {
-                    state.add_children(&[child]);
                     let is_member = common.is_member(replica.id, &members);
-                    let mut new =
-                        child_of(common, replica.id, child, is_member.then_some((members, State::new(part))))?;
+                    let mut new = child_of(common, replica.id, child, is_member.then_some((members, part)))?;
                     new.machine.set_creator(creator);
                     lock(&born).push(new);
                 }
@@ -116,6 +111,7 @@ impl<M: BatchMachine> Adapter<M> {
             common.signal(replica.id, Signal::Wake);
             Ok(state)
         });
+        self.refresh_deadline();
     }
 
     pub(super) fn born(&mut self) -> Born<M> {

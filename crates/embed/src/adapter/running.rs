@@ -104,6 +104,7 @@ fn run<M: BatchMachine>(
             let Results { answers, digests } =
                 state.apply(common.member, &entries).inspect_err(|_| abandon(common, &entries))?;
             let commands = entries.iter().filter(|entry| entry.command.is_some()).count();
+            observe_time(common, replica, &state);
             // The status comes first, so that a caller who has its result finds its command in it.
             if replica.note_applied(last, commands, digests) {
                 common.signal(replica.id, Signal::Wake);
@@ -116,6 +117,13 @@ fn run<M: BatchMachine>(
         Task::Change(change) | Task::Replace(change) => return change(state),
     }
     Ok(state)
+}
+
+/// Tells the node's timers the time and the deadline of a state.
+pub fn observe_time<M: BatchMachine>(common: &Common<M>, replica: &Replica<M>, state: &State<M>) {
+    if let Some(timeline) = state.timeline() {
+        common.timers.observe(replica.id, timeline.now.time, state.deadline());
+    }
 }
 
 /// These entries are committed, and other members execute them. But their callers here will get no result.

@@ -37,6 +37,7 @@ fn common_on(disk: Arc<dyn Disk>) -> Arc<Common<Log>> {
         incarnations,
         States::new(disk, "/states".into()),
         Divergences::open(Arc::new(SimDisk::new(1)), "/diverged".into()).unwrap(),
+        Arc::new(kontiki_world::RealClock::default()),
         Arc::new(SeededEntropy::new(1)),
         machines,
     ))

@@ -6,11 +6,23 @@ use crate::batch::BatchMachine;
 use crate::call_error::CallError;
 use crate::calls::Caller;
 use crate::entry::Request;
-use crate::sessions::{SessionId, TOKEN_DISTANCE};
+use crate::sessions::{SESSIONS_MAX, SessionId, TOKEN_DISTANCE};
+
+pub fn check_serial(serial: u64) -> Result<(), CallError> {
+    if serial == 0 {
+        return Err(CallError::InvalidArgument { reason: "session serial numbers start at 1".to_owned() });
+    }
+    Ok(())
+}
 
 impl<M: BatchMachine> Caller<M> {
     pub async fn open_session(&self) -> Result<SessionId, CallError> {
-        match self.repeat(Request::OpenSession).await {
+        // The limit travels in the entry, so that all replicas evict the same sessions.
+        let request = match self.context.common.machines.limits.sessions {
+            SESSIONS_MAX => Request::OpenSession,
+            limit => Request::OpenSessionWithin(limit as u64),
+        };
+        match self.repeat(request).await {
             Ok(mut id) => Ok(SessionId(id.get_u64_le())),
             Err(CallError::Unresolved) => Err(CallError::Unavailable), // a session that nobody knows does no harm
             Err(error) => Err(error),
@@ -23,9 +35,7 @@ impl<M: BatchMachine> Caller<M> {
         serial: u64,
         command: impl AsRef<[u8]>,
     ) -> Result<Bytes, CallError> {
-        if serial == 0 {
-            return Err(CallError::InvalidArgument { reason: "session serial numbers start at 1".to_owned() });
-        }
+        check_serial(serial)?;
         self.repeat(Request::ApplyOnce { session: session.0, serial, command: command.as_ref() }).await
     }
 
@@ -35,12 +45,13 @@ impl<M: BatchMachine> Caller<M> {
 
     /// Proposes a request again and again, until there is a result or time is up. All copies have one token, so whichever is
     /// executed first answers the caller.
-    async fn repeat(&self, request: Request<'_>) -> Result<Bytes, CallError> {
+    pub async fn repeat(&self, request: Request<'_>) -> Result<Bytes, CallError> {
         self.until_created().await;
         self.admit(request)?;
         let (context, mut is_repeated) = (&*self.context, false);
         let deadline = self.deadline();
-        let gap = if request == Request::OpenSession { TOKEN_DISTANCE } else { 0 };
+        let gap =
+            if matches!(request, Request::OpenSession | Request::OpenSessionWithin(_)) { TOKEN_DISTANCE } else { 0 };
         let mut expected = context.common.proposals.expect_after_gap(gap, request.bytes().len())?;
         self.post(expected.token(), request)?;
         loop {

@@ -104,6 +104,9 @@ impl<M: BatchMachine> Builder<M> {
             Runtime::start_with(engine, Arc::clone(&context.inbox), send, clock, Arc::clone(&timings), failed);
         let threads = threads.map_err(io("start the threads for", member))?;
 
+        if builder.kind.is_typed {
+            tokio::spawn(Arc::clone(&context).run_timers());
+        }
         let (release, released) = watch::channel(());
         let running =
             Running { sockets, _threads: threads, _machines: machines, files, _lock: lock, _released: release };

@@ -1,0 +1,136 @@
+//! Rust values as bytes: a marker, a version, and the value in the format of the crate `postcard`.
+
+use std::borrow::Cow;
+use std::io::Read;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::batch::Failure;
+use crate::machine::Snapshot;
+
+/// The first bytes of an encoded value. No text in UTF-8 begins like this.
+pub const MARKER: [u8; 2] = [0xff, b'T'];
+/// Room for a typical command or result, so that its buffer does not have to grow.
+pub const TYPICAL_BYTES: usize = 64;
+
+/// A value that postcard cannot represent.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the value does not survive a serialization round trip: {0}. Avoid serde's `flatten`, `tag`, `untagged` and \
+     `skip_serializing_if` attributes, and self-describing types such as `serde_json::Value`"
+)]
+pub struct RoundTrip(#[source] pub Failure);
+
+/// An encoded command or snapshot, with the version of its format.
+#[derive(Clone, Debug)]
+pub struct Versioned<'a> {
+    version: u16,
+    bytes: Cow<'a, [u8]>,
+}
+
+impl<'a> Versioned<'a> {
+    #[inline]
+    pub(crate) fn parse(bytes: &'a [u8]) -> Versioned<'a> {
+        match bytes.strip_prefix(&MARKER).and_then(<[u8]>::split_first_chunk) {
+            Some((version, rest)) => Versioned { version: u16::from_le_bytes(*version), bytes: rest.into() },
+            None => Versioned { version: 0, bytes: bytes.into() },
+        }
+    }
+
+    /// Reads a snapshot of any version that [`Snapshot::encode_version`] has written.
+    ///
+    /// # Errors
+    /// If the snapshot cannot be read.
+    pub fn read(snapshot: &mut dyn Read) -> Result<Versioned<'a>, Failure> {
+        let mut bytes = Vec::new();
+        snapshot.read_to_end(&mut bytes)?;
+        let parsed = Versioned::parse(&bytes);
+        let version = parsed.version;
+        let header = bytes.len() - parsed.bytes.len();
+        bytes.drain(..header);
+        Ok(Versioned { version, bytes: bytes.into() })
+    }
+
+    /// The version with which the value was written, or 0 for plain bytes from the byte-level API.
+    #[must_use]
+    pub fn version(&self) -> u16 {
+        self.version
+    }
+
+    /// The bytes after the version.
+    #[must_use]
+    pub fn as_bytes(&self) -> &[u8] {
+        &self.bytes
+    }
+
+    /// Decodes the value as the type that belongs to its version.
+    ///
+    /// # Errors
+    /// If the bytes do not match that type.
+    pub fn decode<T: DeserializeOwned>(&self) -> Result<T, Failure> {
+        whole(&self.bytes)
+    }
+}
+
+/// Bytes that are left over belong to a field that this program does not know.
+pub fn whole<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Failure> {
+    match postcard::take_from_bytes(bytes)? {
+        (value, []) => Ok(value),
+        (_, rest) => Err(format!("unexpected trailing bytes: {}", rest.len()).into()),
+    }
+}
+
+pub fn encode(version: u16, value: &impl Serialize) -> Result<Vec<u8>, RoundTrip> {
+    let mut bytes = Vec::with_capacity(TYPICAL_BYTES);
+    bytes.extend(MARKER);
+    bytes.extend(version.to_le_bytes());
+    postcard::to_extend(value, bytes).map_err(|error| RoundTrip(error.into()))
+}
+
+/// Some types can be encoded but not decoded. That must show before the bytes are the only copy.
+pub fn verify<T: DeserializeOwned>(bytes: &[u8]) -> Result<(), RoundTrip> {
+    Versioned::parse(bytes).decode::<T>().map(drop).map_err(RoundTrip)
+}
+
+impl Snapshot {
+    /// Encodes a state as version 1. Restore it with [`Snapshot::decode`].
+    ///
+    /// The state is encoded in memory, and decoded once on another thread to verify it. For a state that does not fit
+    /// into memory three times, use [`Snapshot::write_later`].
+    ///
+    /// # Errors
+    /// If the state's type uses a serde feature that needs field names, such as `flatten`.
+    pub fn encode<T: Serialize + DeserializeOwned + 'static>(state: &T) -> Result<Snapshot, Failure> {
+        Snapshot::encode_version(1, state)
+    }
+
+    /// Like [`Snapshot::encode`], for a state whose type has changed. Restore it with [`Versioned::read`].
+    ///
+    /// # Errors
+    /// Same as `encode`.
+    pub fn encode_version<T: Serialize + DeserializeOwned + 'static>(
+        version: u16,
+        state: &T,
+    ) -> Result<Snapshot, Failure> {
+        let bytes = encode(version, state)?;
+        Ok(Snapshot::write_later(move |out| {
+            verify::<T>(&bytes)?;
+            Ok(out.write_all(&bytes)?)
+        }))
+    }
+
+    /// Decodes a state that [`Snapshot::encode`] has written.
+    ///
+    /// # Errors
+    /// If the snapshot has another version or type.
+    pub fn decode<T: DeserializeOwned>(snapshot: &mut dyn Read) -> Result<T, Failure> {
+        let encoded = Versioned::read(snapshot)?;
+        match encoded.version {
+            1 => encoded.decode(),
+            version => {
+                Err(format!("the snapshot has version {version}, but Snapshot::decode reads only version 1").into())
+            }
+        }
+    }
+}

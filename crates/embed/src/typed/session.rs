@@ -1,0 +1,171 @@
+//! Typed commands that are executed exactly once.
+
+use std::fmt;
+
+use bytes::Bytes;
+
+use crate::call_error::CallError;
+use crate::calls::sessions::check_serial;
+use crate::entry::{Condition, Request};
+use crate::sessions::SessionId;
+use crate::typed::group::{Group, timed};
+use crate::typed::machine::StateMachine;
+use crate::typed::reply::{ProposeError, ProposeResult, Reply, decode_result, encode_command};
+
+/// Executes commands one at a time, each at most once however often you retry it. Created by [`Group::open_session`].
+///
+/// ```
+/// # use std::time::Duration;
+/// # use kontiki_embed::typed::{ProposeResult, Session, StateMachine};
+/// # async fn pay<M: StateMachine<Command: Clone>>(session: &mut Session<M>, payment: M::Command) -> ProposeResult<M> {
+/// loop {
+///     match session.propose(payment.clone()).await {
+///         Err(error) if error.is_retryable() => tokio::time::sleep(Duration::from_millis(100)).await,
+///         result => return result,
+///     }
+/// }
+/// # }
+/// ```
+///
+/// To run commands concurrently, open a session for each task. A group keeps a [limited](crate::Limits::sessions) number
+/// of sessions, and up to 32 MiB of their last results.
+pub struct Session<M> {
+    group: Group<M>,
+    id: SessionId,
+    serial: u64,
+    /// True while a command with this serial number may have been executed without its caller knowing the result.
+    is_unresolved: bool,
+}
+
+impl<M> fmt::Debug for Session<M> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Session").field("id", &self.id).field("serial", &self.serial).finish_non_exhaustive()
+    }
+}
+
+impl<M: StateMachine> Session<M> {
+    /// The session's ID, for a client in another process; see [`Group::propose_once`].
+    #[must_use]
+    pub fn id(&self) -> SessionId {
+        self.id
+    }
+
+    /// Like [`Group::propose`], but safe to retry. After a call has timed out or was cancelled, **the next call is a
+    /// retry of it**: at most one of the two commands is executed. To give up on a command and send another one instead,
+    /// call [`Session::resolve`] first.
+    ///
+    /// # Errors
+    /// [`CallError::Unresolved`] after a timeout, which is retryable. [`CallError::AlreadyExecuted`] if an earlier attempt
+    /// was executed and this command differs from it; `resolve` then returns the result of that attempt.
+    pub async fn propose(&mut self, command: M::Command) -> ProposeResult<M> {
+        let command = encode_command::<M>(&command)?;
+        loop {
+            // The flag is set before the first wait, so it also covers a cancelled call.
+            let is_retry = std::mem::replace(&mut self.is_unresolved, true);
+            if !is_retry {
+                self.serial += 1;
+            }
+            match self.group.send_once(self.id, self.serial, &command).await {
+                Ok(result) => {
+                    self.is_unresolved = false;
+                    return decode_result::<M>(&result);
+                }
+                // An interrupted `resolve` has used up the number, so no attempt was executed.
+                Err(CallError::Cancelled { .. }) => self.is_unresolved = false,
+                Err(error) if is_retry || error.may_have_taken_effect() => return Err(after_attempt(error).into()),
+                Err(error) => {
+                    self.is_unresolved = false;
+                    return Err(error.into());
+                }
+            }
+        }
+    }
+
+    /// Settles a command whose call has timed out or was cancelled. Returns its result if it was executed. Otherwise
+    /// returns `None`, and the command will never be executed. If no command is unresolved, this returns `None` at once.
+    ///
+    /// # Errors
+    /// The command's rejection, or a [`CallError`].
+    pub async fn resolve(&mut self) -> Result<Option<Reply<M::Output>>, ProposeError<M::Error>> {
+        if !self.is_unresolved {
+            return Ok(None);
+        }
+        match self.group.resolve(self.id, self.serial).await {
+            Err(ProposeError::Call(error))
+                if !matches!(error, CallError::ResultLost | CallError::UnreadableResult { .. }) =>
+            {
+                Err(after_attempt(error).into())
+            }
+            settled => {
+                self.is_unresolved = false;
+                settled
+            }
+        }
+    }
+
+    /// Closes the session, so that it no longer counts toward the session limit.
+    ///
+    /// # Errors
+    /// If the group is unavailable. The session is then evicted eventually.
+    pub async fn close(self) -> Result<(), CallError> {
+        self.group.close_session(self.id).await
+    }
+}
+
+/// Once an attempt may have been executed, no later error may claim that the command has had no effect.
+fn after_attempt(error: CallError) -> CallError {
+    if error.may_have_taken_effect() {
+        error
+    } else if error.is_retryable() {
+        CallError::Unresolved
+    } else {
+        CallError::Unknown
+    }
+}
+
+/// # Sessions
+impl<M: StateMachine> Group<M> {
+    /// Opens a session, whose commands are safe to retry (Raft dissertation §6.3).
+    ///
+    /// # Errors
+    /// [`CallError::Unavailable`] after a timeout.
+    pub async fn open_session(&self) -> Result<Session<M>, CallError> {
+        Ok(Session { group: self.clone(), id: self.caller.open_session().await?, serial: 0, is_unresolved: false })
+    }
+
+    /// Executes a command for a client in another process, which can retry it on any member. The client numbers its
+    /// commands from 1, and moves to the next number only when it knows the outcome. A retry returns the original result.
+    ///
+    /// # Errors
+    /// Same as [`Session::propose`]. An error says nothing about the client's earlier attempts.
+    pub async fn propose_once(&self, session: SessionId, serial: u64, command: M::Command) -> ProposeResult<M> {
+        decode_result::<M>(&self.send_once(session, serial, &encode_command::<M>(&command)?).await?)
+    }
+
+    /// [`Session::resolve`] for a command that was sent with [`Group::propose_once`].
+    ///
+    /// # Errors
+    /// The command's rejection, or a [`CallError`].
+    pub async fn resolve(
+        &self,
+        session: SessionId,
+        serial: u64,
+    ) -> Result<Option<Reply<M::Output>>, ProposeError<M::Error>> {
+        check_serial(serial)?;
+        let result = self.caller.repeat(Request::Resolve { session: session.0, serial }).await?;
+        if result.is_empty() { Ok(None) } else { decode_result::<M>(&result).map(Some) }
+    }
+
+    /// Closes a session, if it exists.
+    ///
+    /// # Errors
+    /// If the group is unavailable.
+    pub async fn close_session(&self, session: SessionId) -> Result<(), CallError> {
+        self.caller.close_session(session).await
+    }
+
+    async fn send_once(&self, session: SessionId, serial: u64, command: &[u8]) -> Result<Bytes, CallError> {
+        check_serial(serial)?;
+        self.caller.repeat(timed(Condition::Once { session: session.0, serial }, command)).await
+    }
+}
