@@ -29,7 +29,7 @@ use crate::place::Place;
 use crate::storage::{self, Environment, Opened, Plan};
 use crate::transport::{self, Deliver};
 use crate::unused::undo_on_failure;
-use crate::workers::{Threads, Workers};
+use crate::workers::Threads;
 
 const FILES_GONE: &str = "the data directory was deleted or moved while this node was running, so the node will not \
                           find its data after a restart. If the directory was moved, stop the node and move it back. \
