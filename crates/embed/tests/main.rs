@@ -10,6 +10,7 @@ mod durable;
 mod examples;
 mod failures;
 mod groups;
+mod lock_service;
 mod one_node;
 mod operating;
 mod refused_starts;
