@@ -7,7 +7,7 @@
 use std::io::Read;
 use std::time::Instant;
 
-use kontiki_embed::{Bytes, GroupId, Node, NodeId, RestoreError, Snapshot, StateMachine};
+use kontiki_embed::typed::{ApplyError, Context, Failure, GroupId, InMemory, Node, NodeId, Snapshot, StateMachine};
 
 const ACCOUNTS: u64 = 1_000;
 
@@ -15,27 +15,29 @@ const ACCOUNTS: u64 = 1_000;
 struct Account(u64);
 
 impl StateMachine for Account {
-    /// Adds one byte for each coin.
-    fn apply(&mut self, coins: &[u8]) -> Bytes {
-        self.0 += coins.len() as u64;
-        Bytes::new()
+    type Command = u64;
+    type Output = ();
+    type Error = ();
+    type Storage = InMemory;
+
+    fn apply(&mut self, coins: u64, _context: &Context) -> Result<(), ApplyError<()>> {
+        self.0 += coins;
+        Ok(())
     }
 
-    fn snapshot(&self) -> Snapshot {
-        self.0.to_le_bytes().to_vec().into()
+    fn snapshot(&self) -> Result<Snapshot, Failure> {
+        Snapshot::encode(&self.0)
     }
 
-    fn restore(&mut self, snapshot: &mut dyn Read) -> Result<(), RestoreError> {
-        let mut bytes = [0; 8];
-        snapshot.read_exact(&mut bytes)?;
-        self.0 = u64::from_le_bytes(bytes);
+    fn restore(&mut self, snapshot: &mut dyn Read) -> Result<(), Failure> {
+        self.0 = Snapshot::decode(snapshot)?;
         Ok(())
     }
 }
 
 #[tokio::main]
-async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let dir = std::env::temp_dir().join("kontiki-accounts");
+async fn main() -> Result<(), Failure> {
+    let dir = std::env::temp_dir().join("kontiki-example-accounts");
     let builder = Node::builder(NodeId(1)).data_dir(dir).groups((1..=ACCOUNTS).map(GroupId));
     let node = builder.start(|_group| Account::default()).await?;
 
@@ -43,7 +45,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let mut payments = Vec::new();
     for id in 1..=ACCOUNTS {
         let account = node.group(GroupId(id));
-        payments.push(tokio::spawn(async move { account.propose("ooo").await }));
+        payments.push(tokio::spawn(async move { account.propose(3).await }));
     }
     for payment in payments {
         payment.await??;
@@ -52,6 +54,6 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     let coins = node.group(GroupId(7)).read(|account| account.0).await?;
     println!("account 7 has {coins} coins");
-    node.shutdown().await;
+    node.shutdown().await?;
     Ok(())
 }

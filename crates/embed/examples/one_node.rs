@@ -6,42 +6,45 @@
 
 use std::io::Read;
 
-use kontiki_embed::{Bytes, GroupId, Node, NodeId, RestoreError, Snapshot, StateMachine};
+use kontiki_embed::typed::{ApplyError, Context, Failure, GroupId, InMemory, Node, NodeId, Snapshot, StateMachine};
 
 #[derive(Default)]
 struct List(Vec<String>);
 
 impl StateMachine for List {
-    fn apply(&mut self, command: &[u8]) -> Bytes {
-        self.0.push(String::from_utf8_lossy(command).into_owned());
-        format!("number {}", self.0.len()).into()
+    type Command = String;
+    type Output = usize;
+    type Error = ();
+    type Storage = InMemory;
+
+    fn apply(&mut self, item: String, _context: &Context) -> Result<usize, ApplyError<()>> {
+        self.0.push(item);
+        Ok(self.0.len())
     }
 
-    fn snapshot(&self) -> Snapshot {
-        self.0.join("\n").into()
+    fn snapshot(&self) -> Result<Snapshot, Failure> {
+        Snapshot::encode(&self.0)
     }
 
-    fn restore(&mut self, snapshot: &mut dyn Read) -> Result<(), RestoreError> {
-        let mut text = String::new();
-        snapshot.read_to_string(&mut text)?;
-        self.0 = text.lines().map(str::to_owned).collect();
+    fn restore(&mut self, snapshot: &mut dyn Read) -> Result<(), Failure> {
+        self.0 = Snapshot::decode(snapshot)?;
         Ok(())
     }
 }
 
 #[tokio::main]
-async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let dir = std::env::temp_dir().join("kontiki-to-do");
+async fn main() -> Result<(), Failure> {
+    let dir = std::env::temp_dir().join("kontiki-example-to-do");
     let node = Node::builder(NodeId(1)).data_dir(&dir).start(|_group| List::default()).await?;
     let list = node.group(GroupId(1));
     for item in std::env::args().skip(1) {
-        let place = list.propose(&item).await?;
-        println!("added as {}: {item}", String::from_utf8_lossy(&place));
+        let number = list.propose(item.clone()).await?.output;
+        println!("added as number {number}: {item}");
     }
     for item in list.read(|list| list.0.clone()).await? {
         println!("- {item}");
     }
     println!("(kept in {})", dir.display());
-    node.shutdown().await;
+    node.shutdown().await?;
     Ok(())
 }

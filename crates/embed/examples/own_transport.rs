@@ -8,7 +8,9 @@ use std::collections::BTreeMap;
 use std::io::Read;
 use std::sync::{Arc, Mutex};
 
-use kontiki_embed::{Bytes, GroupId, Inbox, Node, NodeId, RestoreError, Snapshot, StateMachine, Transport};
+use kontiki_embed::typed::{
+    ApplyError, Bytes, Context, Failure, GroupId, InMemory, Inbox, Node, NodeId, Snapshot, StateMachine, Transport,
+};
 use tokio::sync::mpsc;
 
 type Directory = Arc<Mutex<BTreeMap<NodeId, mpsc::Sender<(NodeId, Bytes)>>>>;
@@ -37,32 +39,37 @@ impl Transport for Channels {
 struct Counter(u64);
 
 impl StateMachine for Counter {
-    fn apply(&mut self, _command: &[u8]) -> Bytes {
-        self.0 += 1;
-        self.0.to_le_bytes().to_vec().into()
+    type Command = u64;
+    type Output = u64;
+    type Error = ();
+    type Storage = InMemory;
+
+    fn apply(&mut self, amount: u64, _context: &Context) -> Result<u64, ApplyError<()>> {
+        self.0 += amount;
+        Ok(self.0)
     }
 
-    fn snapshot(&self) -> Snapshot {
-        self.0.to_le_bytes().to_vec().into()
+    fn snapshot(&self) -> Result<Snapshot, Failure> {
+        Snapshot::encode(&self.0)
     }
 
-    fn restore(&mut self, snapshot: &mut dyn Read) -> Result<(), RestoreError> {
-        let mut bytes = [0; 8];
-        snapshot.read_exact(&mut bytes)?;
-        self.0 = u64::from_le_bytes(bytes);
+    fn restore(&mut self, snapshot: &mut dyn Read) -> Result<(), Failure> {
+        self.0 = Snapshot::decode(snapshot)?;
         Ok(())
     }
 }
 
 #[tokio::main]
-async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let (members, directory, mut nodes) = ([1, 2, 3].map(NodeId), Directory::default(), Vec::new());
+async fn main() -> Result<(), Failure> {
+    let members = [1, 2, 3].map(NodeId);
+    let directory = Directory::default();
+    let mut nodes = Vec::new();
     for id in members {
         let builder = Node::builder(id).in_memory().transport(Channels(id, directory.clone()), members);
         nodes.push(builder.start(|_group| Counter::default()).await?);
     }
     for node in &nodes {
-        node.group(GroupId(1)).propose("count").await?;
+        node.group(GroupId(1)).propose(1).await?;
     }
     println!("{} commands went through channels", nodes[0].group(GroupId(1)).read(|counter| counter.0).await?);
     Ok(())

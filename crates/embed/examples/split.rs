@@ -7,9 +7,16 @@
 use std::collections::BTreeSet;
 use std::io::Read;
 
-use kontiki_embed::{Bytes, GroupId, Node, NodeId, RestoreError, Snapshot, StateMachine};
+use kontiki_embed::typed::{
+    ApplyError, Context, Failure, GroupId, InMemory, Node, NodeId, ProposeError, Snapshot, StateMachine,
+};
+use serde::{Deserialize, Serialize};
 
-#[derive(Default)]
+/// The word belongs to another group.
+#[derive(Debug, Serialize, Deserialize)]
+struct MovedTo(GroupId);
+
+#[derive(Default, Serialize, Deserialize)]
 struct Words {
     words: BTreeSet<String>,
     /// The first word that does not belong here, and the group that has it.
@@ -17,51 +24,53 @@ struct Words {
 }
 
 impl StateMachine for Words {
-    fn apply(&mut self, word: &[u8]) -> Bytes {
-        let word = word.escape_ascii().to_string();
+    type Command = String;
+    /// True if the word is new.
+    type Output = bool;
+    type Error = MovedTo;
+    type Storage = InMemory;
+
+    fn apply(&mut self, word: String, _context: &Context) -> Result<bool, ApplyError<MovedTo>> {
         match &self.next {
-            Some((end, group)) if word >= *end => format!("ask {group}").into(),
-            _ => if self.words.insert(word) { "added" } else { "known" }.into(),
+            Some((end, group)) if word >= *end => Err(MovedTo(*group).into()),
+            _ => Ok(self.words.insert(word)),
         }
     }
 
     fn split(&mut self, new: GroupId, at: &[u8]) -> Result<Words, String> {
-        let at = at.escape_ascii().to_string();
+        let at = String::from_utf8_lossy(at).into_owned();
         if self.next.as_ref().is_some_and(|(end, _)| at >= *end) {
             return Err(format!("{at} is not in this group"));
         }
         Ok(Words { words: self.words.split_off(&at), next: self.next.replace((at, new)) })
     }
 
-    fn snapshot(&self) -> Snapshot {
-        let next = self.next.as_ref().map(|(end, group)| format!("{} {end}", group.0)).unwrap_or_default();
-        [&next].into_iter().chain(&self.words).fold(String::new(), |text, line| text + line + "\n").into()
+    fn snapshot(&self) -> Result<Snapshot, Failure> {
+        Snapshot::encode(self)
     }
 
-    fn restore(&mut self, snapshot: &mut dyn Read) -> Result<(), RestoreError> {
-        let text = std::io::read_to_string(snapshot)?;
-        let mut lines = text.lines();
-        if let Some((group, end)) = lines.next().and_then(|line| line.split_once(' ')) {
-            self.next = Some((end.to_owned(), GroupId(group.parse()?)));
-        }
-        self.words = lines.map(str::to_owned).collect();
+    fn restore(&mut self, snapshot: &mut dyn Read) -> Result<(), Failure> {
+        *self = Snapshot::decode(snapshot)?;
         Ok(())
     }
 }
 
 #[tokio::main]
-async fn main() -> Result<(), Box<dyn std::error::Error>> {
+async fn main() -> Result<(), Failure> {
     let node = Node::builder(NodeId(1)).in_memory().start(|_group| Words::default()).await?;
     let left = node.group(GroupId(1));
     for word in ["balsa", "hemp", "mast", "raft"] {
-        left.propose(word).await?;
+        left.propose(word.to_owned()).await?;
     }
     let right = left.split("m").await?;
-    println!("sail, at the old group: {}", left.propose("sail").await?.escape_ascii());
-    right.propose("sail").await?;
+    match left.propose("sail".to_owned()).await {
+        Err(ProposeError::Rejected(MovedTo(group))) => println!("sail, at the old group: ask {group}"),
+        other => return Err(format!("expected a redirection, but got {other:?}").into()),
+    }
+    right.propose("sail".to_owned()).await?;
     for group in [left, right] {
         println!("{} has {:?}", group.id(), group.read(|state| state.words.clone()).await?);
     }
-    node.shutdown().await;
+    node.shutdown().await?;
     Ok(())
 }

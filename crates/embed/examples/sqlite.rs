@@ -14,11 +14,13 @@ use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use kontiki_embed::{
-    Applied, Batch, BatchMachine, Failure, Group, GroupId, Node, NodeId, Place, Record, SessionId, Snapshot, Tls,
+use kontiki_embed::typed::{
+    ApplyError, CallError, Context, Durable, Failure, Group, GroupId, Node, NodeId, OnDisk, Place, ProposeError,
+    Record, SessionId, Snapshot, StateMachine, Tls, Versioned,
 };
 use rusqlite::hooks::{AuthAction, AuthContext, Authorization};
 use rusqlite::{Connection, ErrorCode, OpenFlags, types::ValueRef};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
@@ -33,19 +35,21 @@ struct Database {
     file: Arc<File>,
     /// Opened when it is needed, so that a snapshot can take the place of the file.
     connection: Option<Connection>,
+    /// The commands that have succeeded in the open transaction.
+    uncommitted: Vec<String>,
 }
 
 impl Database {
     fn open(place: &Place<'_>) -> Result<Database, Failure> {
         let path = place.dir()?.join("db.sqlite");
         let file = Arc::new(File::options().read(true).write(true).create(true).truncate(false).open(&path)?);
-        Ok(Database { path, file, connection: None })
+        Ok(Database { path, file, connection: None, uncommitted: Vec::new() })
     }
 
     fn connection(&mut self) -> Result<&mut Connection, Failure> {
         if self.connection.is_none() {
             let db = Connection::open(&self.path)?;
-            // A commit needs no sync, because Raft's log has the commands until `make_durable`.
+            // A commit needs no sync, because Raft's log has the commands until `sync`.
             db.execute_batch(
                 "PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL; PRAGMA journal_size_limit = 16000000",
             )?;
@@ -61,6 +65,18 @@ impl Database {
             self.connection = Some(db);
         }
         self.connection.as_mut().ok_or("no connection".into())
+    }
+
+    /// Begins a new transaction with the commands that a rollback has undone.
+    fn redo_transaction(&mut self) -> Result<(), Failure> {
+        self.begin()?;
+        let db = self.connection.as_mut().ok_or("no connection")?;
+        for sql in &self.uncommitted {
+            if let Some(error) = execute(db, sql)? {
+                return Err(format!("a command that had succeeded failed after a rollback: {error}").into());
+            }
+        }
+        Ok(())
     }
 
     /// A connection that sees the present state, whatever is written later.
@@ -90,11 +106,11 @@ fn authorize(context: AuthContext<'_>) -> Authorization {
 
 /// Executes the statements of a command, all or none. Returns an error in them, which every member finds. Any other error, such as
 /// a full disk, concerns only this member.
-fn execute(db: &mut Connection, sql: &[u8]) -> Result<Option<String>, Failure> {
+fn execute(db: &mut Connection, sql: &str) -> Result<Option<SqlError>, Failure> {
     use ErrorCode::{AuthorizationForStatementDenied, ConstraintViolation, TooBig, TypeMismatch, Unknown};
     db.execute_batch("SAVEPOINT command")?;
     db.authorizer(Some(authorize))?;
-    let done = db.execute_batch(&String::from_utf8_lossy(sql));
+    let done = db.execute_batch(sql);
     db.authorizer(None::<fn(AuthContext<'_>) -> Authorization>)?;
     let Err(error) = done else { return Ok(db.execute_batch("RELEASE command").map(|()| None)?) };
     match error.sqlite_error_code() {
@@ -104,47 +120,44 @@ fn execute(db: &mut Connection, sql: &[u8]) -> Result<Option<String>, Failure> {
     if !db.is_autocommit() {
         db.execute_batch("ROLLBACK TO command; RELEASE command")?;
     }
-    Ok(Some(error.to_string()))
+    Ok(Some(SqlError(error.to_string())))
 }
 
-impl BatchMachine for Database {
-    const DURABLE: bool = true;
+/// Why SQLite has rejected a command.
+#[derive(Debug, Serialize, Deserialize, thiserror::Error)]
+#[error("{0}")]
+struct SqlError(String);
 
-    fn apply_batch(&mut self, batch: Batch<'_>) -> Result<Applied, Failure> {
-        let (db, commands) = (self.connection()?, batch.commands());
-        let (mut errors, mut next) = (vec![None; commands.len()], 0);
-        db.execute_batch("BEGIN")?;
-        while let Some(command) = commands.get(next) {
-            errors[next] = errors[next].take().map_or_else(|| execute(db, command.bytes), |known| Ok(Some(known)))?;
-            next += 1;
-            if db.is_autocommit() {
-                // `OR ROLLBACK` has also undone the commands before this one, so they run again.
-                db.execute_batch("BEGIN")?;
-                next = 0;
-            }
+impl StateMachine for Database {
+    /// One or more SQL statements.
+    type Command = String;
+    type Output = ();
+    type Error = SqlError;
+    type Storage = OnDisk;
+
+    fn apply(&mut self, sql: String, _context: &Context) -> Result<(), ApplyError<SqlError>> {
+        let db = self.connection().map_err(ApplyError::Failed)?;
+        let Some(rejection) = execute(db, &sql).map_err(ApplyError::Failed)? else {
+            self.uncommitted.push(sql);
+            return Ok(());
+        };
+        if db.is_autocommit() {
+            // `OR ROLLBACK` has ended the transaction, and has also undone the earlier commands of this batch.
+            self.redo_transaction().map_err(ApplyError::Failed)?;
         }
-        let applied = batch.finish(errors.into_iter().map(Option::unwrap_or_default));
-        for Record { key, value } in applied.records() {
-            db.execute("REPLACE INTO kontiki VALUES (?, ?)", (key, value))?;
-        }
-        db.execute_batch("COMMIT")?;
-        Ok(applied)
+        Err(rejection.into())
     }
 
-    fn stored_records(&mut self) -> Result<Vec<Record>, Failure> {
-        let mut all = self.connection()?.prepare("SELECT key, value FROM kontiki")?;
-        Ok(all.query_map([], |row| Ok(Record { key: row.get(0)?, value: row.get(1)? }))?.collect::<Result<_, _>>()?)
-    }
-
-    fn make_durable(&mut self) -> Result<(), Failure> {
-        self.connection()?;
-        // SQLite syncs the database before it reuses its log. So only that log can be missing, and the names of new files.
-        File::open(self.path.with_extension("sqlite-wal"))?.sync_all()?;
-        Ok(File::open(self.path.with_file_name(""))?.sync_all()?)
+    /// A log that was written with the byte-level API contains plain SQL.
+    fn convert(command: &Versioned<'_>) -> Result<String, Failure> {
+        match command.version() {
+            0 => Ok(String::from_utf8_lossy(command.as_bytes()).into_owned()),
+            version => Err(format!("the command has the unknown version {version}: upgrade this member").into()),
+        }
     }
 
     /// The file itself is the snapshot. Once it has everything, a view keeps SQLite from changing it: commits go to SQLite's log.
-    fn save_snapshot(&self) -> Result<Snapshot, Failure> {
+    fn snapshot(&self) -> Result<Snapshot, Failure> {
         let db = self.connection.as_ref().ok_or("no connection")?;
         let (logged, copied): (i64, i64) =
             db.query_row("PRAGMA wal_checkpoint", [], |row| Ok((row.get(1)?, row.get(2)?)))?;
@@ -162,11 +175,38 @@ impl BatchMachine for Database {
         }))
     }
 
-    fn load_snapshot(&mut self, snapshot: &mut dyn Read) -> Result<(), Failure> {
+    fn restore(&mut self, snapshot: &mut dyn Read) -> Result<(), Failure> {
         self.connection = None;
         self.file.set_len(0)?;
         std::io::copy(snapshot, &mut self.file)?;
         Ok(self.file.sync_all()?)
+    }
+}
+
+impl Durable for Database {
+    fn begin(&mut self) -> Result<(), Failure> {
+        Ok(self.connection()?.execute_batch("BEGIN")?)
+    }
+
+    fn commit(&mut self, records: &[Record]) -> Result<(), Failure> {
+        self.uncommitted.clear();
+        let db = self.connection()?;
+        for Record { key, value } in records {
+            db.execute("REPLACE INTO kontiki VALUES (?, ?)", (key, value))?;
+        }
+        Ok(db.execute_batch("COMMIT")?)
+    }
+
+    fn records(&mut self) -> Result<Vec<Record>, Failure> {
+        let mut all = self.connection()?.prepare("SELECT key, value FROM kontiki")?;
+        Ok(all.query_map([], |row| Ok(Record { key: row.get(0)?, value: row.get(1)? }))?.collect::<Result<_, _>>()?)
+    }
+
+    fn sync(&mut self) -> Result<(), Failure> {
+        self.connection()?;
+        // SQLite syncs the database before it reuses its log. So only that log can be missing, and the names of new files.
+        File::open(self.path.with_extension("sqlite-wal"))?.sync_all()?;
+        Ok(File::open(self.path.with_file_name(""))?.sync_all()?)
     }
 }
 
@@ -187,24 +227,24 @@ fn query(view: &Connection, sql: &str) -> Result<Value, Failure> {
 
 /// After no answer to a `write`, or one with `"again": true`, a client sends the same line to any member. It is executed once.
 async fn answer(group: &Group<Database>, line: &str) -> Result<Value, Failure> {
-    let leader = group.via_leader();
     let id = |text: &str| text.trim().parse().map(NodeId);
     Ok(match line.split_once(' ').unwrap_or((line, "")) {
         ("session", _) => group.open_session().await?.id().0.into(),
         ("write", rest) if rest.splitn(3, ' ').count() == 3 => {
             let words: Vec<&str> = rest.splitn(3, ' ').collect();
-            match &group.propose_once(SessionId(words[0].parse()?), words[1].parse()?, words[2]).await?[..] {
-                [] => "done".into(),
-                error => return Err(String::from_utf8_lossy(error).into()),
+            match group.propose_once(SessionId(words[0].parse()?), words[1].parse()?, words[2].to_owned()).await {
+                Ok(_) => "done".into(),
+                Err(ProposeError::Rejected(error)) => return Err(error.into()),
+                Err(ProposeError::Call(error)) => return Err(error.into()),
             }
         }
         ("read", sql) => {
             let sql = sql.to_owned();
             group.read_apart(Database::view, move |view| query(&view?, &sql)).await??
         }
-        ("add", new) => leader.add_learner(id(new)?).await.map(|()| "added")?.into(),
-        ("promote", learner) => leader.promote(id(learner)?).await.map(|()| "promoted")?.into(),
-        ("remove", old) => leader.remove(id(old)?).await.map(|()| "removed")?.into(),
+        ("add", new) => group.add_learner(id(new)?).await.map(|()| "added")?.into(),
+        ("promote", learner) => group.promote(id(learner)?).await.map(|()| "promoted")?.into(),
+        ("remove", old) => group.remove(id(old)?).await.map(|()| "removed")?.into(),
         ("export", path) => group.export(path).await?.0.into(),
         ("status", _) => format!("{:?}", group.report().await?).into(),
         _ => Err(
@@ -213,15 +253,18 @@ async fn answer(group: &Group<Database>, line: &str) -> Result<Value, Failure> {
     })
 }
 
+/// Another member can answer if this one has stopped, and sessions make it safe to repeat a write.
+fn should_retry(error: &CallError) -> bool {
+    error.is_retryable() || matches!(error, CallError::Unknown | CallError::Stopped | CallError::Failed { .. })
+}
+
 async fn serve(group: Group<Database>, socket: TcpStream) -> std::io::Result<()> {
-    use kontiki_embed::Error::{Failed, Overloaded, Stopped, Unavailable, Unknown};
     let (mut socket, mut line) = (BufReader::new(socket), Vec::new());
     while (&mut socket).take(16 << 20).read_until(b'\n', &mut line).await? > 0 && line.ends_with(b"\n") {
         let response = match answer(&group, String::from_utf8_lossy(&std::mem::take(&mut line)).trim()).await {
             Ok(value) => json!({ "ok": value }),
             Err(error) => {
-                let again =
-                    matches!(error.downcast_ref(), Some(Unknown | Unavailable | Overloaded | Stopped | Failed { .. }));
+                let again = error.downcast_ref().is_some_and(should_retry);
                 json!({ "error": error.to_string(), "again": again })
             }
         };
@@ -255,12 +298,12 @@ async fn run() -> Result<(), Failure> {
     loop {
         tokio::select! {
             Ok((socket, _)) = clients.accept() => drop(tokio::spawn(serve(node.group(GroupId(1)), socket))),
-            reason = node.stopped() => return Err(reason.into()),
+            stopped = node.stopped() => return Ok(stopped?),
             _ = tokio::signal::ctrl_c() => break,
             _ = terminate.recv() => break,
         }
     }
-    node.shutdown().await;
+    node.shutdown().await?;
     Ok(())
 }
 

@@ -6,32 +6,37 @@
 
 use std::io::Read;
 
-use kontiki_embed::{Bytes, GroupId, Network, Node, NodeId, RestoreError, Snapshot, StateMachine};
+use kontiki_embed::typed::{
+    ApplyError, Context, Failure, GroupId, InMemory, Network, Node, NodeId, Snapshot, StateMachine,
+};
 
 /// The names of all guests.
 #[derive(Default)]
 struct Guests(Vec<String>);
 
 impl StateMachine for Guests {
-    fn apply(&mut self, command: &[u8]) -> Bytes {
-        self.0.push(String::from_utf8_lossy(command).into_owned());
-        Bytes::new()
+    type Command = String;
+    type Output = ();
+    type Error = ();
+    type Storage = InMemory;
+
+    fn apply(&mut self, name: String, _context: &Context) -> Result<(), ApplyError<()>> {
+        self.0.push(name);
+        Ok(())
     }
 
-    fn snapshot(&self) -> Snapshot {
-        self.0.join("\n").into()
+    fn snapshot(&self) -> Result<Snapshot, Failure> {
+        Snapshot::encode(&self.0)
     }
 
-    fn restore(&mut self, snapshot: &mut dyn Read) -> Result<(), RestoreError> {
-        let mut text = String::new();
-        snapshot.read_to_string(&mut text)?;
-        self.0 = text.lines().map(str::to_owned).collect();
+    fn restore(&mut self, snapshot: &mut dyn Read) -> Result<(), Failure> {
+        self.0 = Snapshot::decode(snapshot)?;
         Ok(())
     }
 }
 
 #[tokio::main]
-async fn main() -> Result<(), Box<dyn std::error::Error>> {
+async fn main() -> Result<(), Failure> {
     let ids = [1, 2, 3].map(NodeId);
     let network = Network::new(ids);
     let mut nodes = Vec::new();
@@ -40,13 +45,13 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     }
     let guests = |place: usize| nodes[place].group(GroupId(1));
 
-    guests(0).propose("Ada").await?; // the first call waits for the first leader
+    guests(0).propose("Ada".to_owned()).await?; // the first call waits for the first leader
     let leader = guests(0).status()?.leader.ok_or("there is no leader")?;
     println!("{leader} is the leader; disconnecting it");
     network.disconnect(leader);
 
     let other = ids.iter().position(|id| *id != leader).ok_or("there is no other member")?;
-    guests(other).propose("Grace").await?;
+    guests(other).propose("Grace".to_owned()).await?;
     println!("{:?} leads the others", guests(other).status()?.leader);
 
     network.reconnect(leader);
@@ -54,7 +59,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         println!("{id} has {:?}", guests(place).read(|guests| guests.0.clone()).await?);
     }
     for node in nodes {
-        node.shutdown().await;
+        node.shutdown().await?;
     }
     Ok(())
 }

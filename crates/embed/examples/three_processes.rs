@@ -8,24 +8,29 @@
 
 use std::io::Read;
 
-use kontiki_embed::{Bytes, GroupId, Node, NodeId, RestoreError, Snapshot, StateMachine};
+use kontiki_embed::typed::{ApplyError, Context, Failure, GroupId, InMemory, Node, NodeId, Snapshot, StateMachine};
 
 /// All lines that were written.
 #[derive(Default)]
 struct Chat(String);
 
 impl StateMachine for Chat {
-    fn apply(&mut self, command: &[u8]) -> Bytes {
-        self.0 += &String::from_utf8_lossy(command);
-        Bytes::new()
+    type Command = String;
+    type Output = ();
+    type Error = ();
+    type Storage = InMemory;
+
+    fn apply(&mut self, line: String, _context: &Context) -> Result<(), ApplyError<()>> {
+        self.0 += &line;
+        Ok(())
     }
 
-    fn snapshot(&self) -> Snapshot {
-        self.0.clone().into()
+    fn snapshot(&self) -> Result<Snapshot, Failure> {
+        Snapshot::encode(&self.0)
     }
 
-    fn restore(&mut self, snapshot: &mut dyn Read) -> Result<(), RestoreError> {
-        snapshot.read_to_string(&mut self.0)?;
+    fn restore(&mut self, snapshot: &mut dyn Read) -> Result<(), Failure> {
+        self.0 = Snapshot::decode(snapshot)?;
         Ok(())
     }
 }
@@ -35,9 +40,9 @@ fn address(id: u64) -> String {
 }
 
 #[tokio::main]
-async fn main() -> Result<(), Box<dyn std::error::Error>> {
+async fn main() -> Result<(), Failure> {
     let own: u64 = std::env::args().nth(1).ok_or("pass the member ID as an argument: 1, 2 or 3")?.parse()?;
-    let dir = std::env::temp_dir().join(format!("kontiki-chat-{own}"));
+    let dir = std::env::temp_dir().join(format!("kontiki-example-chat-{own}"));
     let mut builder = Node::builder(NodeId(own)).data_dir(dir).listen(address(own));
     for other in (1..=3).filter(|id| *id != own) {
         builder = builder.peer(NodeId(other), address(other));
@@ -62,6 +67,6 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
             Err(error) => println!("{error}"),
         }
     }
-    node.shutdown().await;
+    node.shutdown().await?;
     Ok(())
 }
