@@ -30,7 +30,7 @@ pub use crate::Tls;
 pub use crate::encoding::Versioned;
 #[doc(no_inline)]
 pub use crate::{
-    BadMessage, Bytes, CallError, Cause, Conflict, Divergence, Failure, Follower, GroupId, Holding, Inbox, Index,
-    Limits, Members, Metrics, Network, NodeId, Place, Record, Report, SessionId, Settings, ShutdownTimeout, Snapshot,
-    StartError, Status, Term, Timestamp, Traffic, Transport,
+    BadMessage, Bytes, CallError, Cause, Conflict, Disk, DiskFile, Divergence, Failure, Follower, GroupId, Holding,
+    Inbox, Index, Limits, LogPosition, Members, Metrics, Network, NodeId, OpenMode, ParseIdError, Place, Record,
+    Report, SessionId, Settings, ShutdownTimeout, Snapshot, StartError, Status, Term, Timestamp, Traffic, Transport,
 };
