@@ -9,7 +9,9 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use kontiki_embed::{Group, GroupId, Network, Node, NodeId, RestoreError, Snapshot, StateMachine};
+use kontiki_embed::typed::{
+    ApplyError, Context, Failure, Group, GroupId, InMemory, Network, Node, NodeId, Snapshot, StateMachine,
+};
 use openraft::Config;
 
 use crate::cluster::MEMBERS;
@@ -162,7 +164,7 @@ impl Groups for Openrafts {
     }
 }
 
-/// Three nodes of `kontiki-embed`, with the network in memory.
+/// Three nodes of `kontiki-embed` with its typed API, with the network in memory.
 pub struct Embedded(Vec<Node<Machine>>);
 
 impl Groups for Embedded {
@@ -205,24 +207,27 @@ impl Embedded {
 
 impl Handle for Group<Machine> {
     async fn write(&self, command: &[u8]) {
-        self.propose(command).await.expect("every group has a leader");
+        self.propose(Bytes::copy_from_slice(command)).await.expect("every group has a leader");
     }
 }
 
 impl StateMachine for Machine {
-    fn apply(&mut self, command: &[u8]) -> Bytes {
-        Machine::apply(self, command);
-        Bytes::new()
+    type Command = Bytes;
+    type Output = ();
+    type Error = ();
+    type Storage = InMemory;
+
+    fn apply(&mut self, command: Bytes, _context: &Context) -> Result<(), ApplyError<()>> {
+        Machine::apply(self, &command);
+        Ok(())
     }
 
-    fn snapshot(&self) -> Snapshot {
-        [self.count.to_le_bytes(), self.checksum.to_le_bytes()].concat().into()
+    fn snapshot(&self) -> Result<Snapshot, Failure> {
+        Snapshot::encode(&[self.count, self.checksum])
     }
 
-    fn restore(&mut self, snapshot: &mut dyn std::io::Read) -> Result<(), RestoreError> {
-        let mut words = [[0; 8]; 2];
-        words.iter_mut().try_for_each(|word| snapshot.read_exact(word))?;
-        let [count, checksum] = words.map(u64::from_le_bytes);
+    fn restore(&mut self, snapshot: &mut dyn std::io::Read) -> Result<(), Failure> {
+        let [count, checksum] = Snapshot::decode(snapshot)?;
         *self = Machine { count, checksum };
         Ok(())
     }
