@@ -3,17 +3,23 @@
 
 #[path = "../../kontiki/tests/guarantees/authority.rs"]
 mod authority;
+mod cancellation;
 mod cluster;
 #[path = "../../../testing/copy.rs"]
 mod copy;
 mod durable;
+mod encodings;
 mod examples;
 mod failures;
 mod groups;
+mod journal;
 mod lock_service;
 mod one_node;
 mod operating;
 mod refused_starts;
+mod restores;
+mod retries;
+mod services;
 mod sessions;
 mod split_brain;
 mod sqlite;

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use kontiki_embed::{Error, Network, Node, NodeId, SessionId, Settings};
 
-use crate::support::{GROUP, Sum, leader, quick, soon, sum, three};
+use crate::journal::cancel;
+use crate::support::{GROUP, Gate, Sum, leader, quick, soon, sum, three, three_probes};
 
 const FIVE: [u8; 8] = 5u64.to_le_bytes();
 
@@ -68,4 +69,19 @@ async fn a_new_session_never_gets_the_id_of_one_that_has_ended() {
         group.close_session(id).await.unwrap();
         assert!(ended.insert(id), "{id:?} was issued again");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cancelled_command_and_its_retry_are_executed_once() {
+    let (key, gate) = Gate::new();
+    let (_network, nodes) = three_probes(quick(), move |_, _| {
+        gate.pass();
+        Ok(1)
+    })
+    .await;
+    let mut session = nodes[0].group(GROUP).open_session().await.unwrap();
+    cancel(session.propose("pay")).await;
+    drop(key);
+    assert_eq!(session.propose("pay").await.unwrap(), "1");
+    assert_eq!(session.propose("pay").await.unwrap(), "2");
 }

@@ -110,7 +110,7 @@ async fn an_initial_member_that_was_removed_before_its_first_start_learns_of_it(
     let network = Network::new([1, 2, 3].map(NodeId));
     let nodes = [start(member(dir.path(), &network, 1)).await, start(member(dir.path(), &network, 2)).await];
     assert_eq!(add(&nodes[0].group(GROUP), 1).await, Ok(1));
-    nodes[0].group(GROUP).remove(NodeId(3)).await.unwrap();
+    nodes[0].group(GROUP).via_leader().remove(NodeId(3)).await.unwrap();
     let late = start(member(dir.path(), &network, 3)).await;
     until("it knows", || late.group(GROUP).status().unwrap().excluded).await;
 }

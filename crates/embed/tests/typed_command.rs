@@ -75,3 +75,13 @@ async fn an_old_program_stops_at_a_new_command_and_the_new_one_reads_both() {
     let new = Node::builder(NodeId(1)).data_dir(dir.path()).start(|_| Till::<Cents>(0, PhantomData)).await.unwrap();
     assert_eq!(new.group(GROUP).open_session().await.unwrap().propose_typed(Euros(1)).await, Ok(305));
 }
+
+#[test]
+fn an_output_that_cannot_be_encoded_stops_no_member() {
+    #[derive(Default, Serialize)]
+    struct Flattened {
+        #[serde(flatten)]
+        lines: std::collections::BTreeMap<String, u64>,
+    }
+    assert!(kontiki_embed::Outcome::typed(&Flattened::default()).is_ok());
+}
