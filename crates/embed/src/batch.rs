@@ -13,6 +13,8 @@ use crate::timeline::{Effect, Moment};
 /// A failure of the state machine on this member. Any error converts into this type, so `?` works.
 pub type Failure = Box<dyn std::error::Error + Send + Sync>;
 
+/// Byte-level API; new code uses [`typed::StateMachine`](crate::typed::StateMachine).
+///
 /// A state machine that needs more than [`StateMachine`] offers. Implement only one of the two traits; every
 /// `StateMachine` is also a `BatchMachine`.
 ///
@@ -121,6 +123,8 @@ impl<M: StateMachine> BatchMachine for M {
     }
 }
 
+/// Byte-level API; new code uses [`typed::Context`](crate::typed::Context).
+///
 /// A committed command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -152,6 +156,8 @@ struct AtCommand {
     source: Failure,
 }
 
+/// Byte-level API; new code uses [`typed::StateMachine::Output`](crate::typed::StateMachine::Output).
+///
 /// The outcome of a command. Anything that converts into [`Bytes`] also converts into this type.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Outcome {
@@ -177,14 +183,16 @@ impl<B: Into<Bytes>> From<B> for Outcome {
 
 /// A few bytes of metadata that a durable state machine stores for the node. A record replaces any earlier record with
 /// the same key.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Record {
-    /// The record's key, a small number.
+    /// The record's key. Keys are sparse, so do not use them as positions in an array.
     pub key: u32,
     /// The record's value, which may be empty.
     pub value: Vec<u8>,
 }
 
+/// Byte-level API; new code uses [`typed::StateMachine::apply`](crate::typed::StateMachine::apply).
+///
 /// A sequence of committed commands. Duplicates from session retries are omitted.
 pub struct Batch<'a> {
     pub(crate) commands: &'a [Command<'a>],
@@ -231,6 +239,8 @@ impl fmt::Debug for Batch<'_> {
     }
 }
 
+/// Byte-level API; new code uses [`typed::Durable::commit`](crate::typed::Durable::commit).
+///
 /// A completed batch. Callers receive their results when [`BatchMachine::apply_batch`] returns this value.
 #[derive(Debug)]
 #[must_use = "return it from `apply_batch`"]

@@ -30,6 +30,8 @@ const SEGMENT_BYTES_PER_GROUP: u64 = 640;
 /// Limit for the length of a segment.
 const SEGMENT_BYTES_MAX: u64 = 512 << 20;
 
+/// Byte-level API; new code uses [`typed::Builder`](crate::typed::Builder).
+///
 /// Configures a node and [starts](Builder::start) it. Created by [`Node::builder`](crate::Node::builder).
 ///
 /// Choose the storage with [`data_dir`](Builder::data_dir) or [`in_memory`](Builder::in_memory). Everything else has a

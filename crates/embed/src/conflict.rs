@@ -13,7 +13,7 @@ use kontiki_raft::NodeId;
 pub struct Conflict {
     /// The diverged members, in ascending order.
     pub members: Vec<NodeId>,
-    /// True if this member rejects all calls to the group with [`Error::OtherHistory`](crate::Error::OtherHistory).
+    /// True if this member rejects all calls to the group with [`SplitBrain`](crate::CallError::SplitBrain).
     pub isolated: bool,
     why: Option<Divergence>,
 }

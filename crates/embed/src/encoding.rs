@@ -23,7 +23,7 @@ pub const TYPICAL_BYTES: usize = 64;
 pub struct RoundTrip(#[source] pub Failure);
 
 /// An encoded command or snapshot, with the version of its format.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Versioned<'a> {
     version: u16,
     bytes: Cow<'a, [u8]>,

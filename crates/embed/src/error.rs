@@ -6,9 +6,11 @@ use std::path::PathBuf;
 use kontiki_raft::{GroupId, NodeId};
 use kontiki_world::remedy;
 
+use crate::batch::Failure;
 use crate::conflict::Conflict;
-use crate::machine::RestoreError;
 
+/// Byte-level API; new code uses [`typed::CallError`](crate::typed::CallError).
+///
 /// The error returned by calls to a [`Group`](crate::Group).
 ///
 /// The call may still take effect only after [`Error::Unknown`]. After any other error, the call has had no effect and
@@ -130,7 +132,7 @@ pub enum StartError {
         /// The operating system error.
         source: io::Error,
     },
-    /// The checkpoint is intact, but [`StateMachine::restore`](crate::StateMachine::restore) rejected it.
+    /// The checkpoint is intact, but [`StateMachine::restore`](crate::typed::StateMachine::restore) rejected it.
     #[error(
         "the state machine cannot read its checkpoint {path}, although the file is intact: {source}; run the version \
          of the application that wrote the checkpoint, or add support for its format to this version"
@@ -139,7 +141,7 @@ pub enum StartError {
         /// The file.
         path: PathBuf,
         /// The state machine's error.
-        source: RestoreError,
+        source: Failure,
     },
     /// A group's state machine cannot be opened.
     #[error("cannot open the state machine of group {}: {source}", group.0)]
@@ -147,7 +149,7 @@ pub enum StartError {
         /// The group.
         group: GroupId,
         /// The state machine's error, or the problem with its data.
-        source: RestoreError,
+        source: Failure,
     },
     /// The log or another file cannot be used.
     #[error("{0}")]
@@ -168,7 +170,7 @@ pub enum StartError {
 
 /// A node has stopped, but a state machine, a long read or the disk has not returned within
 /// [`Limits::shutdown_timeout`](crate::Limits::shutdown_timeout). No acknowledged command is lost if the process exits.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 #[error(
     "the node has stopped, but a state machine, a long read or the disk is still busy: the data directory stays locked \
      until that work ends or the process exits"

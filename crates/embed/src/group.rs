@@ -18,6 +18,8 @@ use crate::replica::{Members, Status};
 use crate::session::Session;
 use crate::sessions::SessionId;
 
+/// Byte-level API; new code uses [`typed::Group`](crate::typed::Group).
+///
 /// A handle to one replicated state machine. It is cheap to clone, and can be used by any number of tasks.
 ///
 /// # Timeouts and cancellation
@@ -309,6 +311,8 @@ impl<M: BatchMachine> Group<M> {
     }
 }
 
+/// Byte-level API; new code uses [`typed::Watch`](crate::typed::Watch).
+///
 /// A stream of changes to a group. Created by [`Group::watch`].
 pub struct Watch<M: BatchMachine> {
     group: Group<M>,

@@ -6,11 +6,16 @@ use std::io::{Read, Write};
 use bytes::Bytes;
 use kontiki_raft::GroupId;
 
+use crate::batch::Failure;
 use crate::panics::catch;
 
+/// Byte-level API; new code uses [`typed::Failure`](crate::typed::Failure).
+///
 /// An error in reading or writing a snapshot. Any error converts into this type, so `?` works.
 pub type RestoreError = Box<dyn std::error::Error + Send + Sync>;
 
+/// Byte-level API; new code uses [`typed::StateMachine`](crate::typed::StateMachine).
+///
 /// A replicated state machine. Every member has its own copy.
 ///
 /// This example is a set of words. Each command returns whether its word is new:
@@ -117,10 +122,11 @@ pub(crate) enum Content {
 
 impl Snapshot {
     /// Creates a snapshot that is written on another thread while the state machine keeps running. `write` must write
-    /// the state as it was when [`StateMachine::snapshot`] was called, so it needs a copy or immutable data.
+    /// the state as it was when [`StateMachine::snapshot`](crate::typed::StateMachine::snapshot) was called, so it
+    /// needs a copy or immutable data.
     ///
     /// If `write` fails for a checkpoint, the node stops.
-    pub fn write_later(write: impl FnOnce(&mut dyn Write) -> Result<(), RestoreError> + Send + 'static) -> Snapshot {
+    pub fn write_later(write: impl FnOnce(&mut dyn Write) -> Result<(), Failure> + Send + 'static) -> Snapshot {
         Snapshot(Content::Later(Box::new(write)))
     }
 

@@ -12,7 +12,7 @@ use crate::adapter::common::Common;
 /// Number of groups that are named.
 const BUSIEST: usize = 10;
 
-/// Totals across all groups on a node. Returned by [`Node::metrics`](crate::Node::metrics).
+/// Totals across all groups on a node. Returned by [`Node::metrics`](crate::typed::Node::metrics).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Metrics {

@@ -12,38 +12,8 @@ use crate::waiting::lock;
 
 /// An in-memory network that connects nodes in the same process, for tests. Clones refer to the same network.
 ///
-/// You can disconnect individual members to simulate a network partition:
-///
-/// ```
-/// # use kontiki_embed::{Bytes, RestoreError, Snapshot, StateMachine};
-/// # #[derive(Default)]
-/// # struct Last(Vec<u8>);
-/// # impl StateMachine for Last {
-/// #     fn apply(&mut self, command: &[u8]) -> Bytes { self.0 = command.to_vec(); Bytes::new() }
-/// #     fn snapshot(&self) -> Snapshot { self.0.clone().into() }
-/// #     fn restore(&mut self, snapshot: &mut dyn std::io::Read) -> Result<(), RestoreError> {
-/// #         snapshot.read_to_end(&mut self.0)?;
-/// #         Ok(())
-/// #     }
-/// # }
-/// use kontiki_embed::{GroupId, Network, Node, NodeId};
-///
-/// # #[tokio::main]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// let network = Network::new([1, 2, 3].map(NodeId));
-/// let mut nodes = Vec::new();
-/// for id in [1, 2, 3].map(NodeId) {
-///     nodes.push(Node::builder(id).in_memory().network(&network).start(|_| Last::default()).await?);
-/// }
-/// network.disconnect(NodeId(3));
-/// nodes[0].group(GroupId(1)).propose("two of three are enough").await?;
-///
-/// network.reconnect(NodeId(3));
-/// let seen = nodes[2].group(GroupId(1)).read(|last| last.0.clone()).await?;
-/// assert_eq!(seen, b"two of three are enough");
-/// # Ok(())
-/// # }
-/// ```
+/// [`disconnect`](Network::disconnect) simulates a network partition. The [guide](crate::guide::first_service) has an
+/// example with three members.
 #[derive(Clone)]
 pub struct Network {
     members: Arc<[NodeId]>,

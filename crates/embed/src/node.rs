@@ -21,6 +21,8 @@ use crate::node::lifecycle::Operation;
 use crate::node::process::Process;
 use crate::waiting::lock;
 
+/// Byte-level API; new code uses [`typed::Node`](crate::typed::Node).
+///
 /// One member of a cluster, with its replica of each group. A process usually runs one node.
 ///
 /// Clones refer to the same node. Stop it with [`Node::shutdown`]. Dropping the last clone also stops the node, but
@@ -38,7 +40,7 @@ impl<M: BatchMachine> Clone for Node<M> {
 
 /// Total network traffic between a node and its peers. Traffic over an in-memory [`Network`](crate::Network) or a
 /// [custom transport](crate::Transport) is not counted.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub struct Traffic {
     /// Messages sent to other nodes.

@@ -8,8 +8,7 @@ use kontiki_world::Disk;
 
 use crate::batch::Failure;
 
-/// The argument that the function passed to `Builder::open` receives to open a group's state
-/// machine.
+/// Tells the function passed to [`Builder::open`](crate::typed::Builder::open) which state machine to open, and where.
 #[derive(Debug)]
 pub struct Place<'a> {
     pub(crate) group: GroupId,

@@ -17,7 +17,7 @@ use crate::task_queue::TaskQueue;
 use crate::waiting::lock;
 
 /// A member's view of a group. It may be stale if the member is partitioned from the others.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub struct Status {
     /// The leader, if it is known.
@@ -35,7 +35,7 @@ pub struct Status {
     pub repairing: bool,
     /// True if this member was removed from the group, or has lost its data.
     pub excluded: bool,
-    /// True if the group has a split brain. See [`Group::conflict`](crate::Group::conflict) for details.
+    /// True if the group has a split brain. See [`Group::conflict`](crate::typed::Group::conflict) for details.
     pub in_conflict: bool,
     /// True if this replica has stopped because its state machine failed. [`Report::failure`](crate::Report) gives the
     /// reason.
@@ -45,14 +45,14 @@ pub struct Status {
 }
 
 /// The members of a group.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub struct Members {
     /// Voting members. A command is committed once a majority of them has stored it.
     pub voters: Vec<NodeId>,
     /// Non-voting members, which only receive the commands.
     pub learners: Vec<NodeId>,
-    /// The [priorities](crate::Group::set_priority) that differ from the default.
+    /// The [priorities](crate::typed::Group::set_priority) that differ from the default.
     pub priorities: BTreeMap<NodeId, u8>,
 }
 

@@ -10,6 +10,8 @@ use crate::calls::Caller;
 use crate::error::Error;
 use crate::sessions::SessionId;
 
+/// Byte-level API; new code uses [`typed::Session`](crate::typed::Session).
+///
 /// Executes commands one at a time, each exactly once. Created by [`Group::open_session`](crate::Group::open_session).
 ///
 /// A group keeps up to 16,384 sessions; opening another evicts the least recently used session. To run commands

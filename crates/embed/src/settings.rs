@@ -35,7 +35,7 @@ const TIME_MAX: Duration = Duration::from_secs(3_600);
 /// };
 /// # assert!(between_continents.election_timeout < between_continents.request_timeout * 2);
 /// ```
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Settings {
     /// The interval between the leader's heartbeats. It should be longer than the round-trip time between members. The
     /// default is 100 ms.

@@ -9,12 +9,12 @@ use crate::batch::BatchMachine;
 use crate::builder::{Builder, ReadTls};
 use crate::error::StartError;
 
-/// The PEM files for mutual TLS (mTLS) between members. Pass this to [`Builder::tls`].
+/// The PEM files for mutual TLS (mTLS) between members. Pass this to [`Builder::tls`](crate::typed::Builder::tls).
 ///
 /// Both sides of a connection present a certificate, which must be issued by one of the trusted certificate authorities
 /// (CAs). A member's certificate must name the host at which the other members reach it. The files are reloaded when
 /// they change, so certificates and CAs can be rotated without a restart.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[must_use]
 pub struct Tls {
     certificate: PathBuf,

@@ -14,7 +14,7 @@ const MESSAGE_BYTES: usize = 1 << 20;
 pub(crate) type Deliver = Arc<dyn Fn(Vec<Received>) + Send + Sync>;
 
 /// Carries messages between members instead of the node's built-in TCP connections, for example over TLS, QUIC or your
-/// application's existing RPC system. Pass it to [`Builder::transport`](crate::Builder::transport).
+/// application's existing RPC system. Pass it to [`Builder::transport`](crate::typed::Builder::transport).
 ///
 /// A message may be lost, but **must not be delivered twice**, because a forwarded command would then be executed
 /// twice. Messages to the same member should be delivered in order. `examples/own_transport.rs` contains a complete

@@ -15,6 +15,8 @@ use crate::session::Session;
 /// The result of a command whose output cannot be encoded. The command has taken effect, so no member may stop.
 const UNENCODABLE: &[u8] = b"\xff\xffthe output cannot be encoded";
 
+/// Byte-level API; new code uses [`typed::StateMachine`](crate::typed::StateMachine).
+///
 /// A typed command. Requires the `serde` feature.
 ///
 /// # Changing the format in a running cluster
@@ -81,6 +83,8 @@ pub trait TypedCommand: Serialize + DeserializeOwned {
     }
 }
 
+/// Byte-level API; new code uses [`typed::Versioned`](crate::typed::Versioned).
+///
 /// An encoded command of any version.
 #[derive(Clone, Copy, Debug)]
 #[deprecated(since = "0.1.3", note = "use `typed::StateMachine`, which ties commands to their state machine")]

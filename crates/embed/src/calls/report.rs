@@ -11,7 +11,7 @@ use crate::digests::Divergence;
 use crate::replica::{Members, Status};
 
 /// Everything that a member knows about a group. Returned by `Group::report`.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub struct Report {
     /// The leader, and this member's progress.
@@ -28,7 +28,7 @@ pub struct Report {
 }
 
 /// A member, as its leader sees it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub struct Follower {
     /// The member.

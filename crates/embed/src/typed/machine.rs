@@ -160,11 +160,11 @@ pub trait Durable: StateMachine<Storage = OnDisk> {
 pub trait Storage<M>: sealed::Sealed<M> {}
 
 /// The state machine starts empty, and the node restores it from its last snapshot and the log.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum InMemory {}
 
 /// The state machine persists its own state, and must implement [`Durable`].
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum OnDisk {}
 
 impl<M> Storage<M> for InMemory {}
@@ -240,13 +240,15 @@ impl Context {
 ///
 /// `?` and `into` turn your own error into a rejection. Stopping the replica is always explicit:
 /// `database.insert(..).map_err(ApplyError::failed)?`.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum ApplyError<E> {
     /// The command is invalid. Every member rejects it in the same way, and the caller gets this error.
+    #[error("the state machine rejected the command: {0:?}")]
     Rejected(E),
     /// This member cannot execute the command, for example because its disk is full. Its replica stops, and tries again
     /// after a restart. Other members and other groups keep running.
-    Failed(Failure),
+    #[error("the state machine failed: {0}")]
+    Failed(#[source] Failure),
 }
 
 impl<E> ApplyError<E> {

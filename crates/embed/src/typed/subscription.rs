@@ -25,7 +25,7 @@ const FETCH_ENTRIES: usize = 1_024;
 const FETCH_BYTES: u64 = 256 << 10;
 
 /// A log entry that has changed the state. `C` is the state machine's command type.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 #[non_exhaustive]
 pub struct Event<C> {
     /// The entry's index. To resume after this event, [subscribe](Group::subscribe) from it on any member.
