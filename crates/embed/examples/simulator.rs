@@ -6,51 +6,58 @@
 
 use std::io::Read;
 
-use kontiki_embed::{Bytes, RestoreError, Simulation, Snapshot, StateMachine};
+use kontiki_embed::typed::{ApplyError, Client, Context, Failure, InMemory, Simulation, Snapshot, StateMachine};
 
 #[derive(Default)]
 struct Counter(u64);
 
 impl StateMachine for Counter {
-    fn apply(&mut self, _command: &[u8]) -> Bytes {
-        self.0 += 1;
-        self.0.to_le_bytes().to_vec().into()
+    type Command = u64;
+    type Output = u64;
+    type Error = ();
+    type Storage = InMemory;
+
+    fn apply(&mut self, amount: u64, _context: &Context) -> Result<u64, ApplyError<()>> {
+        self.0 += amount;
+        Ok(self.0)
     }
 
-    fn snapshot(&self) -> Snapshot {
-        self.0.to_le_bytes().to_vec().into()
+    fn snapshot(&self) -> Result<Snapshot, Failure> {
+        Snapshot::encode(&self.0)
     }
 
-    fn restore(&mut self, snapshot: &mut dyn Read) -> Result<(), RestoreError> {
-        let mut bytes = [0; 8];
-        snapshot.read_exact(&mut bytes)?;
-        self.0 = u64::from_le_bytes(bytes);
+    fn restore(&mut self, snapshot: &mut dyn Read) -> Result<(), Failure> {
+        self.0 = Snapshot::decode(snapshot)?;
         Ok(())
     }
 }
 
-fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let simulation = Simulation::new(|_group| Counter::default())
-        .client(|mut client| async move {
-            let mut newest = 0;
-            while let Some(group) = client.next().await {
-                if client.random(2) == 0 {
-                    // After an error, nobody knows whether it counts.
-                    let Ok(count) = group.propose("").await else { continue };
-                    newest = u64::from_le_bytes(count[..].try_into().map_err(|_| "not a count")?);
-                } else if let Ok(count) = group.read(|counter| counter.0).await {
-                    if count < newest {
-                        return Err(format!("a read shows {count}, but {newest} was acknowledged"));
-                    }
-                    newest = count;
-                }
+async fn add_and_read(mut client: Client<Counter>) -> Result<(), Failure> {
+    let mut newest = 0;
+    while let Some(group) = client.next().await {
+        // Calls often fail during faults. Only a wrong answer fails the test.
+        if client.random(2) == 0 {
+            let Ok(reply) = group.propose(1).await else { continue };
+            newest = reply.output;
+        } else if let Ok(count) = group.read(|counter| counter.0).await {
+            if count < newest {
+                return Err(format!("a read shows {count}, but {newest} was acknowledged").into());
             }
-            Ok(())
-        })
-        .check(|counters| match counters.iter().all(|counter| counter.0 == counters[0].0) {
-            true => Ok(()),
-            false => Err("the members have different counts".to_owned()),
-        });
+            newest = count;
+        }
+    }
+    Ok(())
+}
+
+fn check_agreement(counters: &[&Counter]) -> Result<(), Failure> {
+    if counters.iter().any(|counter| counter.0 != counters[0].0) {
+        return Err("the members have different counts".into());
+    }
+    Ok(())
+}
+
+fn main() -> Result<(), Failure> {
+    let simulation = Simulation::new(|_group| Counter::default()).client(add_and_read).check(check_agreement);
     for seed in 1..=5 {
         simulation.run(seed)?;
         println!("seed {seed}: nothing was lost, and no read was stale");

@@ -12,13 +12,14 @@ use kontiki_engine::Engine;
 use kontiki_raft::{GroupId, NodeId};
 use kontiki_sim::{
     Action, Birth, Checker, Cluster, DiskFault, End, Observation, Plan as Faults, Process, Profile, Scope, Spawner,
-    StartFailure, StrikeKind, Subject, Violation, checkers,
+    StartFailure, StrikeKind, Subject, Task, Violation, checkers,
 };
 use kontiki_world::Random;
 
 use crate::adapter::Adapter;
 use crate::adapter::common::Kind;
 use crate::batch::{BatchMachine, Failure};
+use crate::calls::Caller;
 use crate::context::NodeContext;
 use crate::error::StartError;
 use crate::group::Group;
@@ -33,7 +34,13 @@ use crate::workers::{Job, Workers};
 #[cfg(test)]
 mod durable_tests;
 #[cfg(test)]
+mod journal;
+#[cfg(test)]
+mod recovery_tests;
+#[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod typed_tests;
 
 /// The group of a simulated cluster.
 const GROUP: GroupId = GroupId(1);
@@ -41,7 +48,12 @@ const GROUP: GroupId = GroupId(1);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 /// How long the members may take to agree after all faults have ended, in virtual time.
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(120);
+/// One in this many jobs of a state machine stalls.
+const JOBS_PER_STALL: u64 = 300;
+/// Long reads stall far more often, so that snapshots arrive during them.
+const LONG_READS_PER_STALL: u64 = 4;
 
+type MemberTask<M> = Arc<dyn Fn(Caller<M>) -> Task + Send + Sync>;
 type Ended = Pin<Box<dyn Future<Output = Result<(), String>> + Send>>;
 type Live<M> = Arc<dyn Fn(Client<M>) -> Ended + Send + Sync>;
 type Check<M> = Arc<dyn Fn(&[&M]) -> Result<(), String> + Send + Sync>;
@@ -66,6 +78,11 @@ pub struct Simulation<M: BatchMachine> {
     make: Make<M>,
     clients: Vec<Live<M>>,
     check: Check<M>,
+    pub(crate) kind: Kind,
+    /// Without limits, the seed decides how much of the log is retained.
+    pub(crate) limits: Option<Limits>,
+    /// These run in every process of every member.
+    pub(crate) tasks: Vec<MemberTask<M>>,
 }
 
 impl<M: BatchMachine> fmt::Debug for Simulation<M> {
@@ -96,7 +113,14 @@ impl<M: BatchMachine> Simulation<M> {
 
     /// Like `new`, but takes the same function as [`Builder::open`](crate::Builder::open).
     pub fn open(machine: impl Fn(&Place<'_>) -> Result<M, Failure> + Send + Sync + 'static) -> Simulation<M> {
-        Simulation { make: Arc::new(machine), clients: Vec::new(), check: Arc::new(|_| Ok(())) }
+        Simulation {
+            make: Arc::new(machine),
+            clients: Vec::new(),
+            check: Arc::new(|_| Ok(())),
+            kind: Kind::of::<M>(),
+            limits: None,
+            tasks: Vec::new(),
+        }
     }
 
     /// Adds a client. The client sends requests until [`Client::next`] returns `None`, and returns an error if it
@@ -135,8 +159,18 @@ impl<M: BatchMachine> Simulation<M> {
     }
 
     fn members(&self, seed: u64) -> Members<M> {
-        let (make, clients, check) = (Arc::clone(&self.make), self.clients.clone(), Arc::clone(&self.check));
-        Members { make, clients, check, seed, town: Arc::default(), stalls: false, loses_data: true }
+        Members {
+            make: Arc::clone(&self.make),
+            clients: self.clients.clone(),
+            check: Arc::clone(&self.check),
+            kind: self.kind,
+            limits: self.limits,
+            tasks: self.tasks.clone(),
+            seed,
+            town: Arc::default(),
+            stalls: false,
+            loses_data: true,
+        }
     }
 
     fn start(&self, faults: Faults) -> Result<Cluster<Members<M>>, Violation> {
@@ -238,13 +272,14 @@ struct SimulatedWorkers {
     spawner: Spawner,
     scope: Scope,
     random: Mutex<Random>,
-    stalls: bool,
+    jobs_per_stall: Option<u64>,
 }
 
 impl Workers for SimulatedWorkers {
     fn run(&self, job: Job) {
         let mut random = lock(&self.random);
-        let longest_us = if self.stalls && random.one_in(300) { 3_000_000 } else { 300 };
+        let stalls = self.jobs_per_stall.is_some_and(|jobs| random.one_in(jobs));
+        let longest_us = if stalls { 3_000_000 } else { 300 };
         let delay = self.spawner.sleep(Duration::from_micros(random.below(longest_us)));
         let task = async move {
             delay.await;
@@ -283,6 +318,10 @@ impl<M: BatchMachine> Client<M> {
     /// Waits briefly, and returns a handle to one of the running members, or `None` when the test ends. A member that
     /// may have stale state, such as a deposed leader, is chosen more often than the others.
     pub async fn next(&mut self) -> Option<Group<M>> {
+        self.next_caller().await.map(|caller| Group::new(caller.context, GROUP))
+    }
+
+    pub(crate) async fn next_caller(&mut self) -> Option<Caller<M>> {
         loop {
             let pause = self.random.below(PAUSE_MAX.as_micros() as u64) + 1;
             self.spawner.sleep(Duration::from_micros(pause)).await;
@@ -290,8 +329,8 @@ impl<M: BatchMachine> Client<M> {
                 return None;
             }
             let contexts = lock(&self.town.contexts);
-            let mut groups: Vec<Group<M>> =
-                contexts.values().map(|context| Group::new(Arc::clone(context), GROUP)).collect();
+            let mut groups: Vec<Caller<M>> =
+                contexts.values().map(|context| Caller::new(Arc::clone(context), GROUP)).collect();
             let stale = stale_members(&groups);
             let place = if !stale.is_empty() && self.random.one_in(3) {
                 stale[self.random.below(stale.len() as u64) as usize]
@@ -304,6 +343,11 @@ impl<M: BatchMachine> Client<M> {
         }
     }
 
+    /// Waits for this long in virtual time.
+    pub async fn sleep(&self, time: Duration) {
+        self.spawner.sleep(time).await;
+    }
+
     /// Returns a random number below `bound`, derived from the seed.
     pub fn random(&mut self, bound: u64) -> u64 {
         self.random.below(bound)
@@ -311,7 +355,7 @@ impl<M: BatchMachine> Client<M> {
 }
 
 /// The positions of the members that lead in an old term, or are being repaired.
-fn stale_members<M: BatchMachine>(groups: &[Group<M>]) -> Vec<usize> {
+fn stale_members<M: BatchMachine>(groups: &[Caller<M>]) -> Vec<usize> {
     let statuses: Vec<_> = groups.iter().map(|group| group.status().ok()).collect();
     let newest_term = statuses.iter().flatten().map(|status| status.term).max();
     let is_stale = |place: &usize| {
@@ -320,14 +364,14 @@ fn stale_members<M: BatchMachine>(groups: &[Group<M>]) -> Vec<usize> {
     (0..groups.len()).filter(is_stale).collect()
 }
 
-/// A member that has just been started.
-type Started<M> = (Engine<Adapter<M>>, Arc<NodeContext<M>>);
-
 /// The members, as the simulator sees them.
 struct Members<M: BatchMachine> {
     make: Make<M>,
     clients: Vec<Live<M>>,
     check: Check<M>,
+    kind: Kind,
+    limits: Option<Limits>,
+    tasks: Vec<MemberTask<M>>,
     seed: u64,
     town: Arc<Town<M>>,
     /// True if a state machine may take seconds.
@@ -337,42 +381,72 @@ struct Members<M: BatchMachine> {
 }
 
 impl<M: BatchMachine> Members<M> {
-    fn open(&self, birth: &Birth) -> Result<Started<M>, StartError> {
-        let plan = Plan {
+    fn plan(&self, birth: &Birth) -> Plan {
+        let mut engine = birth.settings;
+        if let Some(limits) = self.limits {
+            engine.trailing_entries = limits.retained_entries;
+            engine.trailing_bytes = limits.retained_bytes;
+        }
+        Plan {
             cluster: 1,
             member: birth.member,
             founders: birth.founders.members(),
             groups: BTreeSet::from([GROUP]),
-            engine: birth.settings,
+            engine,
             sleep_after: Settings::default().sleep_after,
             incarnation: Some(birth.incarnation),
             force_new_cluster: birth.force_new_cluster,
             imports: BTreeMap::new(),
-            kind: Kind::of::<M>(),
-            limits: Limits::default(),
-        };
-        let workers: Arc<dyn Workers> = Arc::new(SimulatedWorkers {
+            kind: self.kind,
+            limits: self.limits.unwrap_or_default(),
+        }
+    }
+
+    fn workers(&self, birth: &Birth, jobs_per_stall: u64) -> Arc<dyn Workers> {
+        Arc::new(SimulatedWorkers {
             spawner: birth.spawner.clone(),
             scope: birth.scope,
             random: Mutex::new(Random::new(birth.entropy.draw())),
-            stalls: self.stalls,
-        });
-        let environment = Environment {
+            jobs_per_stall: self.stalls.then_some(jobs_per_stall),
+        })
+    }
+
+    fn environment(&self, birth: &Birth) -> Environment {
+        let workers = self.workers(birth, JOBS_PER_STALL);
+        let readers = if self.kind.is_typed { self.workers(birth, LONG_READS_PER_STALL) } else { Arc::clone(&workers) };
+        Environment {
             disk: Arc::clone(&birth.disk),
             dir: PathBuf::from("/node"),
             log: birth.log,
             clock: Arc::clone(&birth.clock),
             entropy: Arc::clone(&birth.entropy),
-            readers: Arc::clone(&workers),
+            readers,
             workers,
             stopping: Interrupt::default(),
             export_disk: None,
             has_real_files: false,
-        };
+        }
+    }
+
+    fn open(&self, plan: &Plan, environment: &Environment) -> Result<Opened<M>, StartError> {
+        plan.limits.check()?;
         let make = Arc::clone(&self.make);
-        let Opened { mut engine, common, .. } = storage::open(&plan, &environment, Box::new(move |place| make(place)))?;
+        storage::open(plan, environment, Box::new(move |place| make(place)))
+    }
+
+    fn launch(&self, plan: &Plan, environment: Environment) -> Result<Process<Adapter<M>>, StartFailure> {
+        let member = plan.member;
+        let refusal = |error: StartError| StartFailure { member, reason: error.to_string(), damaged: false };
+        let Opened { mut engine, common, .. } = self.open(plan, &environment).map_err(refusal)?;
         let context = NodeContext::new(common, engine.orders(), environment.clock, Settings::default());
-        Ok((engine, context))
+        let caller = Caller::new(Arc::clone(&context), GROUP);
+        let mut tasks: Vec<Task> = self.tasks.iter().map(|task| task(caller.clone())).collect();
+        if self.kind.is_typed {
+            tasks.push(Box::pin(Arc::clone(&context).run_timers()));
+        }
+        let inbox = Arc::clone(&context.inbox);
+        lock(&self.town.contexts).insert(member, context);
+        Ok(Process { engine, inbox, tasks, waits_for_space: None, log_written: None })
     }
 }
 
@@ -380,13 +454,7 @@ impl<M: BatchMachine> Subject for Members<M> {
     type Machine = Adapter<M>;
 
     fn start(&mut self, birth: Birth) -> Result<Process<Adapter<M>>, StartFailure> {
-        let member = birth.member;
-        let opened = self.open(&birth);
-        let (engine, context) =
-            opened.map_err(|error| StartFailure { member, reason: error.to_string(), damaged: false })?;
-        let inbox = Arc::clone(&context.inbox);
-        lock(&self.town.contexts).insert(member, context);
-        Ok(Process { engine, inbox, tasks: Vec::new(), waits_for_space: None, log_written: None })
+        self.launch(&self.plan(&birth), self.environment(&birth))
     }
 
     fn gives_up(&self, member: NodeId) -> Option<String> {

@@ -4,7 +4,7 @@
 //! [guide](crate::guide) builds a service step by step.
 
 mod builder;
-mod erased;
+pub(crate) mod erased;
 mod group;
 mod leader;
 mod machine;
@@ -12,6 +12,8 @@ mod node;
 mod operations;
 mod reply;
 mod session;
+#[cfg(feature = "simulator")]
+mod simulation;
 mod subscription;
 
 pub use builder::Builder;
@@ -22,8 +24,13 @@ pub use node::Node;
 pub use operations::Watch;
 pub use reply::{ProposeError, ProposeResult, Reply};
 pub use session::Session;
+#[cfg(feature = "simulator")]
+pub use simulation::{Client, Simulation};
 pub use subscription::{Event, Subscription};
 
+#[cfg(feature = "simulator")]
+#[doc(no_inline)]
+pub use crate::SimulationFailure;
 #[cfg(feature = "tls")]
 #[doc(no_inline)]
 pub use crate::Tls;

@@ -36,6 +36,12 @@ impl Views {
         lock(&self.0).contains_key(&group)
     }
 
+    /// True if a job waits for the group's views to close.
+    #[cfg(all(test, feature = "simulator"))]
+    pub fn are_awaited(&self, group: GroupId) -> bool {
+        lock(&self.0).get(&group).is_some_and(|open| open.after_last.is_some())
+    }
+
     /// Runs a job as soon as the group has no open view.
     pub fn when_closed(&self, group: GroupId, job: Job) {
         if let Some(open) = lock(&self.0).get_mut(&group) {
