@@ -26,7 +26,7 @@ pub struct Command {
 
 impl Command {
     pub fn draw<M: Machine>(client: &mut typed::Client<M>) -> Command {
-        let due_in = (client.random(4) == 0).then(|| Duration::from_millis(client.random(3_000)));
+        let due_in = (client.random(4) == 0).then(|| Duration::from_millis(client.random(9_000)));
         Command { id: client.random(u64::MAX), is_invalid: client.random(8) == 0, due_in, fence: None }
     }
 }
