@@ -1,5 +1,7 @@
 //! Rust values as bytes: a marker, a version, and the value in the format of the crate `postcard`.
 
+mod shape;
+
 use std::borrow::Cow;
 use std::io::Read;
 
@@ -13,6 +15,10 @@ use crate::machine::Snapshot;
 pub const MARKER: [u8; 2] = [0xff, b'T'];
 /// Room for a typical command or result, so that its buffer does not have to grow.
 pub const TYPICAL_BYTES: usize = 64;
+
+/// The deepest nesting of a command, which may come from a client. States and results are not limited.
+pub const COMMAND_DEPTH_MAX: u32 = 512;
+pub const ANY_DEPTH: u32 = u32::MAX;
 
 /// A value that postcard cannot represent.
 #[derive(Debug, thiserror::Error)]
@@ -81,11 +87,17 @@ pub fn whole<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Failure> {
     }
 }
 
-pub fn encode(version: u16, value: &impl Serialize) -> Result<Vec<u8>, RoundTrip> {
+/// Appends a value to a buffer.
+pub fn append(bytes: Vec<u8>, value: &impl Serialize, depth_max: u32) -> Result<Vec<u8>, Failure> {
+    shape::check(value, depth_max)?;
+    Ok(postcard::to_extend(value, bytes)?)
+}
+
+pub fn encode(version: u16, value: &impl Serialize, depth_max: u32) -> Result<Vec<u8>, RoundTrip> {
     let mut bytes = Vec::with_capacity(TYPICAL_BYTES);
     bytes.extend(MARKER);
     bytes.extend(version.to_le_bytes());
-    postcard::to_extend(value, bytes).map_err(|error| RoundTrip(error.into()))
+    append(bytes, value, depth_max).map_err(RoundTrip)
 }
 
 /// Some types can be encoded but not decoded. That must show before the bytes are the only copy.
@@ -100,7 +112,9 @@ impl Snapshot {
     /// into memory three times, use [`Snapshot::write_later`].
     ///
     /// # Errors
-    /// If the state's type uses a serde feature that needs field names, such as `flatten`.
+    /// If the state's type uses a serde feature that needs field names, such as `flatten`. A type that can be
+    /// encoded but not decoded, such as `serde_json::Value`, fails when the snapshot is written. Either way, the log keeps
+    /// all commands. Call [`Group::checkpoint`](crate::typed::Group::checkpoint) in your tests to find such types.
     pub fn encode<T: Serialize + DeserializeOwned + 'static>(state: &T) -> Result<Snapshot, Failure> {
         Snapshot::encode_version(1, state)
     }
@@ -113,7 +127,7 @@ impl Snapshot {
         version: u16,
         state: &T,
     ) -> Result<Snapshot, Failure> {
-        let bytes = encode(version, state)?;
+        let bytes = encode(version, state, ANY_DEPTH)?;
         Ok(Snapshot::write_later(move |out| {
             verify::<T>(&bytes)?;
             Ok(out.write_all(&bytes)?)

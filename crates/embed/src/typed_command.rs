@@ -7,7 +7,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::batch::{Applied, Batch, BatchMachine, Command, Failure, Outcome};
-use crate::encoding::{MARKER, whole};
+use crate::encoding::{ANY_DEPTH, MARKER, append, whole};
 use crate::error::Error;
 use crate::group::Group;
 use crate::session::Session;
@@ -58,7 +58,7 @@ pub trait TypedCommand: Serialize + DeserializeOwned {
     /// If the command cannot be encoded, or cannot be decoded again. Such a command would stop all members.
     fn encode(&self) -> Result<Vec<u8>, Error> {
         let head = [MARKER, Self::VERSION.to_le_bytes()].concat();
-        let bytes = postcard::to_extend(self, head).map_err(Failure::from);
+        let bytes = append(head, self, ANY_DEPTH);
         let checked = bytes.and_then(|bytes| whole::<Self>(&bytes[4..]).map(|_| bytes));
         checked.map_err(|error| Error::Rejected {
             reason: format!(
@@ -138,7 +138,7 @@ impl Outcome {
     /// None. If `output` cannot be encoded, the caller of the command gets [`Error::Unknown`].
     #[deprecated(since = "0.1.3", note = "use `typed::StateMachine`, which ties commands to their state machine")]
     pub fn typed(output: &impl Serialize) -> Result<Outcome, Failure> {
-        let encoded = postcard::to_stdvec(output).unwrap_or_else(|error| {
+        let encoded = append(Vec::new(), output, ANY_DEPTH).unwrap_or_else(|error| {
             tracing::error!(%error, "a command was applied, but its output cannot be encoded");
             UNENCODABLE.to_vec()
         });

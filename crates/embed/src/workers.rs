@@ -21,6 +21,8 @@ use crate::waiting::lock;
 const LOOK: Duration = Duration::from_millis(1);
 /// A thread ends after this time without work.
 const IDLE_MAX: Duration = Duration::from_secs(10);
+/// As much as a main thread has, so that a command which its caller could decode also fits here.
+const STACK_BYTES: usize = 8 << 20;
 /// An idle queue keeps memory for so many jobs.
 const JOBS_KEPT: usize = 256;
 
@@ -126,7 +128,11 @@ impl Threads {
             self.0.wake.notify_one();
         } else if state.threads < self.0.threads_max {
             let threads = self.clone();
-            match std::thread::Builder::new().name("kontiki-apply".to_owned()).spawn(move || threads.work()) {
+            match std::thread::Builder::new()
+                .name("kontiki-apply".to_owned())
+                .stack_size(STACK_BYTES)
+                .spawn(move || threads.work())
+            {
                 Ok(_) => (state.summoned, state.threads) = (true, state.threads + 1),
                 Err(error) => {
                     tracing::error!(%error, "cannot start a worker thread; commands will be applied with a delay")

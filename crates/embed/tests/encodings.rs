@@ -19,6 +19,13 @@ enum Order {
     Deposit(u64),
     Statement,
     Attach(serde_json::Value),
+    Nested(Box<Order>),
+    Put {
+        #[serde(skip_serializing_if = "Option::is_none")]
+        ttl: Option<u8>,
+        key: u8,
+        data: Vec<u8>,
+    },
 }
 
 /// The typed successor of [`Sum`].
@@ -66,8 +73,13 @@ async fn in_memory() -> Node<Account> {
 async fn a_value_that_cannot_be_encoded_fails_only_its_call() {
     let node = in_memory().await;
     let group = node.group(GROUP);
-    let command = group.propose(Order::Attach(1.into())).await.unwrap_err();
-    assert!(matches!(command, ProposeError::Call(CallError::Encoding { .. })), "{command}");
+    let deep = (0..600).fold(Order::Statement, |inner, _| Order::Nested(Box::new(inner)));
+    // Without its first field, this decodes as another valid command.
+    let shifted = Order::Put { ttl: None, key: 0, data: vec![2, 7, 7] };
+    for order in [Order::Attach(1.into()), deep, shifted] {
+        let command = group.propose(order).await.unwrap_err();
+        assert!(matches!(command, ProposeError::Call(CallError::Encoding { .. })), "{command}");
+    }
     let result = group.propose(Order::Statement).await.unwrap_err();
     assert!(matches!(result, ProposeError::Call(CallError::UnreadableResult { .. })), "{result}");
     group.propose(Order::Deposit(5)).await.unwrap();

@@ -36,7 +36,8 @@ pub trait StateMachine: Send + Sized + 'static {
 
     /// The version of the format of [`Command`](StateMachine::Command), starting at 1. Adding a variant at the end of an
     /// enum keeps the format. After any other change, raise the version and implement
-    /// [`convert`](StateMachine::convert).
+    /// [`convert`](StateMachine::convert). Do the same when `Output` or `Error` changes, so that a result that a session
+    /// has kept is not mistaken for the new type.
     const VERSION: u16 = 1;
 
     /// Executes a committed command.
@@ -212,7 +213,8 @@ impl Context {
         Context { index, moment: Moment { time, token: index.0 } }
     }
 
-    /// The command's position in the group's log. Indexes increase, but have gaps.
+    /// The command's position in the group's log. Indexes increase, but have gaps. A forced recovery reuses the indexes
+    /// of the commands that it loses, so use [`Context::fencing_token`] for fencing.
     #[must_use]
     pub fn index(&self) -> Index {
         self.index
@@ -226,7 +228,7 @@ impl Context {
     }
 
     /// A number that is greater than that of every earlier entry. Give it to the holder of a lock, so that other systems
-    /// can reject requests from earlier holders.
+    /// can reject requests from earlier holders. `on_deadline` and the command of the same entry share one token.
     ///
     /// Unlike the index, it also keeps growing in a group that was split off. After an import or a forced recovery, it
     /// exceeds the tokens of the lost commands, provided that the new leader's clock has passed their time.

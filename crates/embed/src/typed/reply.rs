@@ -5,7 +5,7 @@ use kontiki_raft::Index;
 
 use crate::batch::Failure;
 use crate::call_error::{CallError, Cause};
-use crate::encoding::{self, RoundTrip, TYPICAL_BYTES, Versioned, whole};
+use crate::encoding::{self, ANY_DEPTH, COMMAND_DEPTH_MAX, RoundTrip, TYPICAL_BYTES, Versioned, whole};
 use crate::typed::machine::StateMachine;
 
 /// The first bytes of an encoded result, and of the reason why a result could not be encoded.
@@ -55,7 +55,7 @@ impl<E> ProposeError<E> {
 pub fn encode_command<M: StateMachine>(command: &M::Command) -> Result<Vec<u8>, CallError> {
     const { assert!(M::VERSION > 0, "StateMachine::VERSION starts at 1") };
     let refuse = |error| CallError::Encoding { source: Cause::new(error) };
-    let bytes = encoding::encode(M::VERSION, command).map_err(refuse)?;
+    let bytes = encoding::encode(M::VERSION, command, COMMAND_DEPTH_MAX).map_err(refuse)?;
     encoding::verify::<M::Command>(&bytes).map_err(refuse)?;
     Ok(bytes)
 }
@@ -74,13 +74,17 @@ pub fn decode_command<M: StateMachine>(bytes: &[u8]) -> Result<M::Command, Failu
 pub fn encode_result<M: StateMachine>(index: Index, result: &Result<M::Output, M::Error>) -> Bytes {
     let mut bytes = Vec::with_capacity(TYPICAL_BYTES);
     bytes.extend(RESULT);
-    let encoded = postcard::to_extend(&(index, result), bytes);
+    bytes.extend(M::VERSION.to_le_bytes());
+    let encoded = encoding::append(bytes, &(index, result), ANY_DEPTH);
     encoded.unwrap_or_else(|error| [&UNENCODABLE, error.to_string().as_bytes()].concat()).into()
 }
 
 pub fn decode_result<M: StateMachine>(bytes: &[u8]) -> ProposeResult<M> {
     let decoded = match bytes.split_first_chunk() {
-        Some((&RESULT, rest)) => whole(rest).map_err(|error| Cause::new(RoundTrip(error))),
+        Some((&RESULT, rest)) => match rest.strip_prefix(&M::VERSION.to_le_bytes()) {
+            Some(result) => whole(result).map_err(|error| Cause::new(RoundTrip(error))),
+            None => Err(Cause::new("the session has kept a result from another version of the application")),
+        },
         Some((&UNENCODABLE, reason)) => Err(Cause::new(RoundTrip(String::from_utf8_lossy(reason).into()))),
         _ => Err(Cause::new("the session has kept a result from the byte-level API")),
     };
