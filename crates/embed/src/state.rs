@@ -16,8 +16,11 @@ use crate::sessions::Sessions;
 use crate::state::preamble::Preamble;
 use crate::states::head::{Content, Head};
 use crate::time::Timestamp;
-use crate::timeline::{Effect, Timeline};
+use crate::timeline::{Effect, Moment, Timeline};
 
+/// A byte-level state machine would misread typed commands and miss deadlines, and so diverge unnoticed.
+const NEEDS_TYPED_API: &str = "the group uses the typed API, but this member runs a byte-level state machine: restart \
+                               the member with the typed state machine";
 /// As the horizon of a timeline, stands for the position of the checkpoint from which it is loaded.
 const UNTIL_LOADED: Index = Index(u64::MAX);
 
@@ -36,22 +39,21 @@ struct Books {
     mark: Option<Mark>,
     /// True once it has shown that it stores its records.
     keeps_records: bool,
-    /// A byte-level state machine has one only if typed members of its group have proposed commands.
+    /// Set if the state machine is typed.
     timeline: Option<Timeline>,
-    is_typed: bool,
     /// The deadline that the state machine reported after its last batch.
     deadline: Option<Timestamp>,
 }
 
-impl Books {
-    fn note(&mut self, index: Index, effect: Effect) {
-        match &mut self.timeline {
-            Some(timeline) if self.is_typed => timeline.note(index, effect),
-            // A byte-level state machine does not say which commands it rejects.
-            Some(timeline) => timeline.forget_through(index),
-            None => {}
-        }
+/// The timeline of a state at `index`. A byte-level state machine can take over from a typed one only while the group
+/// has no typed entries.
+fn adopt_timeline(stored: Option<Timeline>, index: Index, is_typed: bool) -> Result<Option<Timeline>, Failure> {
+    let now = stored.as_ref().map(|timeline| timeline.now).unwrap_or_default();
+    if !is_typed {
+        return if now == Moment::default() { Ok(None) } else { Err(NEEDS_TYPED_API.into()) };
     }
+    let continued = stored.filter(|timeline| timeline.horizon != UNTIL_LOADED);
+    Ok(Some(continued.unwrap_or_else(|| Timeline::after(index, now))))
 }
 
 /// What comes of a batch.
@@ -68,23 +70,21 @@ impl<M: BatchMachine> State<M> {
     }
 
     /// A durable state machine, which has what the mark says.
-    pub fn durable(machine: M, Recorded { mark, sessions, timeline }: Recorded) -> State<M> {
-        State { machine, books: Some(Box::new(Books { sessions, timeline, mark: Some(mark), ..Books::default() })) }
+    pub fn durable(
+        machine: M,
+        Recorded { mark, sessions, timeline }: Recorded,
+        is_typed: bool,
+    ) -> Result<State<M>, Failure> {
+        let timeline = adopt_timeline(timeline, mark.meta.position.index, is_typed)?;
+        Ok(State { machine, books: Some(Box::new(Books { sessions, timeline, mark: Some(mark), ..Books::default() })) })
     }
 
-    /// Marks the state machine as typed, so that it gets ticks and has a timeline.
-    pub fn typed_if(mut self, is_typed: bool) -> State<M> {
-        if is_typed {
-            let applied = self.mark().map(|mark| mark.meta.position.index).unwrap_or_default();
-            let books = self.books.get_or_insert_default();
-            books.is_typed = true;
-            books.timeline.get_or_insert_with(|| Timeline::after(applied, Default::default()));
+    /// A new typed state machine in memory, whose time begins at `now`.
+    pub fn typed(machine: M, now: Moment) -> State<M> {
+        State {
+            machine,
+            books: Some(Box::new(Books { timeline: Some(Timeline::after(Index(0), now)), ..Books::default() })),
         }
-        self
-    }
-
-    fn is_typed(&self) -> bool {
-        self.books.as_ref().is_some_and(|books| books.is_typed)
     }
 
     pub fn timeline(&self) -> Option<&Timeline> {
@@ -105,15 +105,15 @@ impl<M: BatchMachine> State<M> {
             true => Err("a durable state machine cannot be split".to_owned()),
             false => self.machine.split_state(child, argument),
         };
-        if let Some(books) = &mut self.books {
-            books.note(index, if part.is_ok() { Effect::default() } else { Effect::SKIPPED });
+        if let Some(timeline) = self.timeline_mut() {
+            timeline.note(index, if part.is_ok() { Effect::default() } else { Effect::SKIPPED });
         }
-        let mut state = State::new(part?);
+        let part = part?;
         self.add_children(&[child]);
-        if let Some(timeline) = self.timeline() {
-            state.books.get_or_insert_default().timeline = Some(Timeline::after(Index(0), timeline.now));
-        }
-        Ok(state.typed_if(self.is_typed()))
+        Ok(match self.timeline() {
+            Some(timeline) => State::typed(part, timeline.now),
+            None => State::new(part),
+        })
     }
 
     fn is_durable(&self) -> bool {
@@ -209,16 +209,13 @@ impl<M: BatchMachine> State<M> {
     /// Reads what follows a head into a new state.
     pub fn load(&mut self, head: &Head, from: &mut dyn Read) -> Result<(), Failure> {
         self.add_children(&head.children);
-        if let Some(timeline) = self.timeline_mut() {
-            timeline.horizon = UNTIL_LOADED; // unless the checkpoint brings its own
-        }
+        let mut stored = None;
         match head.content {
             Content::State => {}
             Content::SessionsAndState => {
                 let Preamble { timeline, sessions } = preamble::read(from)?;
-                let books = self.books.get_or_insert_default();
-                books.sessions = sessions;
-                books.timeline = timeline.or(books.timeline.take());
+                self.books.get_or_insert_default().sessions = sessions;
+                stored = timeline;
             }
             Content::Nothing => {
                 return Err("the checkpoint contains no state, because it was written for a durable state machine, \
@@ -226,8 +223,8 @@ impl<M: BatchMachine> State<M> {
                     .into());
             }
         }
-        if let Some(timeline) = self.timeline_mut().filter(|timeline| timeline.horizon == UNTIL_LOADED) {
-            timeline.forget_through(head.meta.position.index);
+        if let Some(timeline) = adopt_timeline(stored, head.meta.position.index, self.timeline().is_some())? {
+            self.books.get_or_insert_default().timeline = Some(timeline);
         }
         self.machine.load_snapshot(from)?;
         // The records that may have come with the snapshot are those of its sender.

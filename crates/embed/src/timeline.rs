@@ -131,13 +131,6 @@ impl Timeline {
         }
     }
 
-    /// Gives up all knowledge of the entries up to `index`.
-    pub fn forget_through(&mut self, index: Index) {
-        self.prune(index);
-        self.horizon = index;
-        self.last_event = index;
-    }
-
     /// Appends everything but the pages, for a durable state machine. A free slot keeps its stale page.
     pub fn encode_head(&self, out: &mut impl BufMut) {
         self.encode_head_for(self.pages.len() + self.free_slots.len(), out);

@@ -6,7 +6,7 @@ use std::io::Read;
 use kontiki_embed::typed::*;
 use serde::{Deserialize, Serialize};
 
-use crate::support::{GROUP, Sum, add, quick};
+use crate::support::{GROUP, Sum, add, quick, soon};
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Flattened {
@@ -116,4 +116,21 @@ async fn a_typed_node_continues_from_the_data_of_a_byte_level_one() {
         assert!(matches!(group.subscribe(saved).next().await.unwrap().command, Some(Order::Deposit(2))));
         group.checkpoint().await.unwrap();
     }
+}
+
+#[tokio::test]
+async fn a_byte_level_member_stops_at_a_typed_command_and_resumes_as_a_typed_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let network = Network::new([1, 2, 3].map(NodeId));
+    let typed = |id| Node::builder(NodeId(id)).network(&network).settings(quick());
+    let first = typed(1).in_memory().start(|_| Account(0)).await.unwrap();
+    let _second = typed(2).in_memory().start(|_| Account(0)).await.unwrap();
+    let old = kontiki_embed::Node::builder(NodeId(3)).network(&network).settings(quick()).data_dir(dir.path());
+    let old = old.start(|_| Sum(0)).await.unwrap();
+    add(&old.group(GROUP), 1).await.unwrap();
+    first.group(GROUP).open_session().await.unwrap().propose(Order::Deposit(2)).await.unwrap();
+    assert!(soon(old.stopped()).await.contains("the group uses the typed API"));
+    old.shutdown().await;
+    let third = typed(3).data_dir(dir.path()).start(|_| Account(0)).await.unwrap();
+    assert_eq!(third.group(GROUP).read(|account| account.0).await, Ok(3));
 }

@@ -11,9 +11,9 @@ use crate::batch::{Batch, BatchMachine, Command, Failure, Outcome, Purpose};
 use crate::call_error::CallError;
 use crate::entry::{self, Condition, Request};
 use crate::mark::Mark;
-use crate::sessions::{Admission, SESSIONS_MAX, Sessions};
-use crate::state::{Books, Results, State};
-use crate::timeline::{Effect, Moment, Timeline};
+use crate::sessions::{Admission, CANCELLED_RESULT, SESSIONS_MAX, Sessions};
+use crate::state::{Books, NEEDS_TYPED_API, Results, State};
+use crate::timeline::{Effect, Moment};
 
 struct Step {
     index: Index,
@@ -32,7 +32,7 @@ enum Source {
     Tick(Bytes),
     /// From this session.
     Repeat(u64),
-    /// This session keeps an empty result, which no typed command has.
+    /// This session notes that its command was cancelled.
     Cancel(u64),
     Known(Result<Bytes, CallError>),
 }
@@ -53,7 +53,7 @@ impl<M: BatchMachine> State<M> {
             let unknown = || format!("entry {index} was written by a newer version of kontiki-embed: run that version");
             let (proposer, request) = entry::decode(command).ok_or_else(unknown)?;
             let caller = (proposer.member == own).then_some(proposer.token);
-            let moment = self.advance_time(index, request);
+            let moment = self.advance_time(index, request)?;
             let source = self.admit(position, proposer.token, moment, request);
             let purpose = match source {
                 Source::Execute { session: None } if caller.is_none() => Some(Purpose::Replicate),
@@ -76,16 +76,17 @@ impl<M: BatchMachine> State<M> {
         self.execute(&[], Vec::new(), true).map(drop)
     }
 
-    fn advance_time(&mut self, index: Index, request: Request<'_>) -> Moment {
-        let Some(stamp) = request.time() else {
+    fn advance_time(&mut self, index: Index, request: Request<'_>) -> Result<Moment, Failure> {
+        match (self.timeline_mut(), request.time()) {
+            (Some(timeline), Some(stamp)) => {
+                timeline.now = timeline.now.next(stamp);
+                Ok(timeline.now)
+            }
             // Commands from the byte-level API have no stamp, and byte-level members do not count them.
-            let now = self.timeline().map(|timeline| timeline.now).unwrap_or_default();
-            return Moment { token: now.token.max(index.0), ..now };
-        };
-        let books = self.books.get_or_insert_default();
-        let timeline = books.timeline.get_or_insert_with(|| Timeline::after(index, Moment::default()));
-        timeline.now = timeline.now.next(stamp);
-        timeline.now
+            (Some(timeline), None) => Ok(Moment { token: timeline.now.token.max(index.0), ..timeline.now }),
+            (None, Some(_)) => Err(NEEDS_TYPED_API.into()),
+            (None, None) => Ok(Moment::default()),
+        }
     }
 
     fn admit(&mut self, position: LogPosition, token: u64, moment: Moment, request: Request<'_>) -> Source {
@@ -120,10 +121,7 @@ impl<M: BatchMachine> State<M> {
                 self.sessions().close(session);
                 Source::Known(Ok(Bytes::new()))
             }
-            Request::Tick(_) => {
-                let answer = [term.0, moment.token].map(u64::to_le_bytes).concat().into();
-                if self.is_typed() { Source::Tick(answer) } else { Source::Known(Ok(answer)) }
-            }
+            Request::Tick(_) => Source::Tick([term.0, moment.token].map(u64::to_le_bytes).concat().into()),
         }
     }
 
@@ -191,13 +189,13 @@ fn finish_step(
         }
         Source::Repeat(session) => books.get_or_insert_default().sessions.result(session),
         Source::Cancel(session) => {
-            books.get_or_insert_default().sessions.keep(session, &[]);
-            Ok(Bytes::new())
+            books.get_or_insert_default().sessions.keep(session, CANCELLED_RESULT);
+            Ok(Bytes::from_static(CANCELLED_RESULT))
         }
         Source::Known(result) => result,
     };
-    if let Some(books) = books {
-        books.note(index, effect);
+    if let Some(timeline) = books.as_mut().and_then(|books| books.timeline.as_mut()) {
+        timeline.note(index, effect);
     }
     if let Some(token) = caller {
         results.answers.push((token, result));

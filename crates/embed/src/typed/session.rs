@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::call_error::CallError;
 use crate::calls::sessions::check_serial;
 use crate::entry::{Condition, Request};
-use crate::sessions::SessionId;
+use crate::sessions::{CANCELLED_RESULT, SessionId};
 use crate::typed::group::{Group, timed};
 use crate::typed::machine::StateMachine;
 use crate::typed::reply::{ProposeError, ProposeResult, Reply, decode_result, encode_command};
@@ -153,7 +153,7 @@ impl<M: StateMachine> Group<M> {
     ) -> Result<Option<Reply<M::Output>>, ProposeError<M::Error>> {
         check_serial(serial)?;
         let result = self.caller.repeat(Request::Resolve { session: session.0, serial }).await?;
-        if result.is_empty() { Ok(None) } else { decode_result::<M>(&result).map(Some) }
+        if result == CANCELLED_RESULT { Ok(None) } else { decode_result::<M>(&result).map(Some) }
     }
 
     /// Closes a session, if it exists.
