@@ -185,8 +185,10 @@ fn write_checkpoint<M>(
     });
     let head = Head { meta, children: Vec::new(), content: head.content };
     let request = states.request(group, Some((head, common.machines.stopping.snapshot(copy))));
-    states.complete(group, &request).map_err(storage)?.ok_or_else(no_space)?;
-    Ok(())
+    match states.complete(group, &request).map_err(storage)? {
+        Some(_) => Ok(()),
+        None => Err(request.take_failure().map_or_else(no_space, storage)),
+    }
 }
 
 fn storage(error: impl std::fmt::Display) -> StartError {

@@ -125,7 +125,8 @@ impl Snapshot {
     /// the state as it was when [`StateMachine::snapshot`](crate::typed::StateMachine::snapshot) was called, so it
     /// needs a copy or immutable data.
     ///
-    /// If `write` fails for a checkpoint, the node stops.
+    /// If `write` fails for a checkpoint, the replica stops. If it fails for the initial state of a group that is being
+    /// created, the node stops.
     pub fn write_later(write: impl FnOnce(&mut dyn Write) -> Result<(), Failure> + Send + 'static) -> Snapshot {
         Snapshot(Content::Later(Box::new(write)))
     }

@@ -6,7 +6,7 @@ use std::io::Read;
 use kontiki_embed::typed::*;
 use serde::{Deserialize, Serialize};
 
-use crate::support::{GROUP, Sum, add, quick, soon};
+use crate::support::{GROUP, OTHER, Sum, add, quick, soon};
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Flattened {
@@ -27,6 +27,9 @@ enum Order {
         data: Vec<u8>,
     },
 }
+
+/// With this balance, the snapshot has a type that cannot be decoded.
+const UNSAVABLE: u64 = 666;
 
 /// The typed successor of [`Sum`].
 struct Account(u64);
@@ -50,7 +53,7 @@ impl StateMachine for Account {
     }
 
     fn snapshot(&self) -> Result<Snapshot, Failure> {
-        Snapshot::encode(&self.0)
+        if self.0 == UNSAVABLE { Snapshot::encode(&serde_json::Value::from(1)) } else { Snapshot::encode(&self.0) }
     }
 
     fn restore(&mut self, snapshot: &mut dyn Read) -> Result<(), Failure> {
@@ -133,4 +136,14 @@ async fn a_byte_level_member_stops_at_a_typed_command_and_resumes_as_a_typed_one
     old.shutdown().await;
     let third = typed(3).data_dir(dir.path()).start(|_| Account(0)).await.unwrap();
     assert_eq!(third.group(GROUP).read(|account| account.0).await, Ok(3));
+}
+
+#[tokio::test]
+async fn a_snapshot_that_could_not_be_restored_stops_only_its_group() {
+    let node = in_memory().await;
+    let broken = node.create_group(OTHER, [NodeId(1)]).await.unwrap();
+    broken.propose(Order::Deposit(UNSAVABLE)).await.unwrap();
+    let error = broken.checkpoint().await.unwrap_err();
+    assert!(matches!(&error, CallError::Failed { reason, .. } if reason.contains("round trip")), "{error}");
+    node.group(GROUP).propose(Order::Deposit(1)).await.unwrap();
 }

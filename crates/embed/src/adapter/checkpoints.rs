@@ -7,7 +7,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use kontiki_engine::{CheckpointJob, MachineError, SnapshotSource};
+use kontiki_engine::{CheckpointJob, FIRST_STATE, MachineError, SnapshotSource};
 use kontiki_raft::{Index, LogPosition, SnapshotMeta};
 use kontiki_world::data_dir::give_name;
 
@@ -16,6 +16,7 @@ use crate::adapter::family::missing_children;
 use crate::adapter::opening::LoadError;
 use crate::adapter::reading::Saved;
 use crate::adapter::receiving::Received;
+use crate::adapter::running::fail;
 use crate::adapter::{Adapter, stream};
 use crate::batch::{BatchMachine, Failure};
 use crate::call_error::CallError;
@@ -81,9 +82,19 @@ impl<M: BatchMachine> Adapter<M> {
         let request = common.states.request(group, Some((head, common.machines.stopping.snapshot(snapshot))));
         self.unsaved = 0;
         self.work().writing = Some(Arc::clone(&request));
+        let replica = Arc::clone(&self.replica);
         Some(Box::new(move || {
             common.divergences.save();
-            Ok(common.states.complete(group, &request)?.map(|bytes| Saved { meta, bytes }))
+            let written = common.states.complete(group, &request)?;
+            if let Some(failure) = request.take_failure().filter(|_| !common.machines.stopping.is_raised()) {
+                if meta.position == FIRST_STATE {
+                    // The engine cannot halt a replica that it is still creating.
+                    let reason = format!("the state machine cannot write its snapshot: {failure}");
+                    return Err(MachineError { group: group.0, reason, damaged: false });
+                }
+                fail(&common, &replica, failure);
+            }
+            Ok(written.map(|bytes| Saved { meta, bytes }))
         }))
     }
 
@@ -118,6 +129,7 @@ impl<M: BatchMachine> Adapter<M> {
         self.work().writing = None;
         match done {
             Some(saved) => self.use_checkpoint(saved),
+            None if self.replica.status().failed => {}
             None if self.work().full.replace(Retry::Later).is_some() => {}
             None => tracing::error!(
                 group = self.group().0,
@@ -130,8 +142,9 @@ impl<M: BatchMachine> Adapter<M> {
 
     fn answer_checkpoint_callers(&mut self) {
         let Some(work) = &mut self.work else { return };
-        let result = match work.full {
-            Some(_) => Err(CallError::DiskFull),
+        let result = match self.replica.failure().zip(self.replica.cause()) {
+            Some((reason, source)) => Err(CallError::Failed { reason, source }),
+            None if work.full.is_some() => Err(CallError::DiskFull),
             None => Ok(self.saved.meta.position.index.0.to_le_bytes().to_vec().into()),
         };
         self.common.proposals.answer(work.checkpoint_callers.drain(..).map(|token| (token, result.clone())));

@@ -137,7 +137,7 @@ fn own_callers<M>(common: &Common<M>, entries: &[Committed]) -> impl Iterator<It
 }
 
 /// Stops the replica. The node stops too if it has no other one, and after a panic, which may have left anything half done.
-fn fail<M>(common: &Common<M>, replica: &Replica<M>, failure: Failure) {
+pub fn fail<M>(common: &Common<M>, replica: &Replica<M>, failure: Failure) {
     let (group, applied) = (replica.id, replica.status().applied.0);
     let reason = format!(
         "the state machine of group {} failed after entry {applied}: {failure}; fix the cause and restart this node",

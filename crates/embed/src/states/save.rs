@@ -30,9 +30,15 @@ pub struct Request {
     abandoned: Mutex<bool>,
     /// Length of the checkpoint, once the change is durable. `None` if the disk is full, so that nothing has changed.
     done: OnceLock<Option<u64>>,
+    /// The state machine's error, if it could not write its snapshot. Nothing has changed then either.
+    failure: Mutex<Option<Failure>>,
 }
 
 impl Request {
+    pub fn take_failure(&self) -> Option<Failure> {
+        lock(&self.failure).take()
+    }
+
     pub fn abandon(&self) {
         *lock(&self.abandoned) = true;
     }
@@ -53,7 +59,7 @@ pub(super) struct Queue(Mutex<BTreeMap<u64, Vec<Change>>>);
 enum Written {
     File(u64),
     Image(Bytes),
-    NoSpace,
+    Nowhere,
 }
 
 impl States {
@@ -88,7 +94,7 @@ impl States {
         for Change { group, content, request } in changes {
             match content.map(|(head, snapshot)| self.write(group, &head, snapshot, &request)).transpose()? {
                 Some(Written::File(bytes)) => _ = request.done.set(Some(bytes)),
-                Some(Written::NoSpace) => _ = request.done.set(None),
+                Some(Written::Nowhere) => _ = request.done.set(None),
                 Some(Written::Image(image)) => bundled.push((group, Some(image), request)),
                 None => bundled.push((group, None, request)),
             }
@@ -137,7 +143,7 @@ impl States {
         let failed = |error: io::Error| match is_full(&error) {
             true => {
                 drop(self.disk.remove(&new)); // gives its space back, if it was begun at all
-                Ok(Written::NoSpace)
+                Ok(Written::Nowhere)
             }
             false => Err(disk_failure(group, &path, &error)),
         };
@@ -150,11 +156,12 @@ impl States {
         if let Some(error) = large.as_mut().and_then(Writer::take_failure) {
             return failed(error);
         }
-        written.map_err(|error| MachineError {
-            group: group.0,
-            reason: format!("the state machine cannot write its snapshot: {error}"),
-            damaged: false,
-        })?;
+        // This concerns only one group, so the other checkpoints of the bucket are still written.
+        if let Err(error) = written {
+            *lock(&request.failure) = Some(error);
+            drop(self.disk.remove(&new));
+            return Ok(Written::Nowhere);
+        }
         let Some(writer) = large else { return Ok(Written::Image(image(&[&head, &out.small]))) };
         let bytes = match writer.finish() {
             Ok(bytes) => bytes,
