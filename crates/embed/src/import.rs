@@ -16,6 +16,7 @@ use kontiki_raft::{Configuration, GroupId, HardState, Index, LogPosition, Snapsh
 use kontiki_world::Disk;
 
 use crate::adapter::common::Common;
+use crate::batch::BatchMachine;
 use crate::checked::{Problem, Reader, read_rows, write_rows};
 use crate::error::{StartError, io};
 use crate::machine::Snapshot;
@@ -47,6 +48,7 @@ struct Export {
 /// The imports of one start of a node.
 pub struct Imports {
     dir: PathBuf,
+    paths: BTreeMap<GroupId, PathBuf>,
     receipts: BTreeMap<GroupId, Receipt>,
     /// The exports that have not been installed yet.
     exports: BTreeMap<GroupId, Export>,
@@ -85,7 +87,7 @@ impl Imports {
                 )));
             }
         }
-        Ok(Imports { dir: dir.to_owned(), receipts, exports })
+        Ok(Imports { dir: dir.to_owned(), paths: wanted.clone(), receipts, exports })
     }
 
     pub fn has_work(&self) -> bool {
@@ -117,17 +119,23 @@ impl Imports {
     }
 
     /// Step 2. Returns the groups whose logs have changed.
-    pub fn install<M>(&mut self, common: &Common<M>, log: &mut Log, now_ms: u64) -> Result<Vec<GroupId>, StartError> {
+    pub fn install<M: BatchMachine>(
+        &mut self,
+        common: &Common<M>,
+        log: &mut Log,
+        has_live_groups: bool,
+        now_ms: u64,
+    ) -> Result<Vec<GroupId>, StartError> {
         let groups: Vec<GroupId> = self.exports.keys().copied().collect();
         if groups.is_empty() {
             return Ok(groups);
         }
-        let members = common.share(Configuration::of([common.member]));
-        for (group, export) in std::mem::take(&mut self.exports) {
-            assert!(self.is_unfinished(group), "only a group that has never run is overwritten");
-            let index = first_index(export.head.meta.position.index.max(log.last(group)), now_ms);
-            let position = LogPosition { term: FIRST_STATE.term, index };
-            write_checkpoint(common, group, SnapshotMeta { position, configuration: Arc::clone(&members) }, export)?;
+        let written = self.write_checkpoints(common, log, has_live_groups, now_ms);
+        // An import that can never succeed must not keep the node's other groups from starting.
+        if written.is_err() && has_live_groups {
+            self.roll_back(common, groups.iter().copied().filter(|group| log.recovered(*group).is_none()))?;
+        }
+        for (group, position) in written? {
             let hard_state = Some(HardState { term: position.term, voted_for: None });
             log.reset(group, position);
             log.save(Write { group, ticket: Ticket(1), hard_state, entries: Vec::new() });
@@ -140,6 +148,56 @@ impl Imports {
             return Err(no_space());
         }
         Ok(groups)
+    }
+
+    /// With `loads`, this also proves that the state machines accept the checkpoints, while the import can be undone.
+    fn write_checkpoints<M: BatchMachine>(
+        &mut self,
+        common: &Common<M>,
+        log: &Log,
+        loads: bool,
+        now_ms: u64,
+    ) -> Result<BTreeMap<GroupId, LogPosition>, StartError> {
+        let members = common.share(Configuration::of([common.member]));
+        let mut positions = BTreeMap::new();
+        for (group, export) in std::mem::take(&mut self.exports) {
+            assert!(self.is_unfinished(group), "only a group that has never run is overwritten");
+            let index = first_index(export.head.meta.position.index.max(log.last(group)), now_ms);
+            let position = LogPosition { term: FIRST_STATE.term, index };
+            write_checkpoint(common, group, SnapshotMeta { position, configuration: Arc::clone(&members) }, export)?;
+            if loads {
+                let checkpoint = common.states.open(group, index).map_err(|file| storage(file.of(group)))?;
+                common.load(group, checkpoint).map_err(|error| self.name_export(group, error.at_start(group)))?;
+            }
+            positions.insert(group, position);
+        }
+        Ok(positions)
+    }
+
+    /// Deletes groups that the log does not know. Their receipts go last, so a crash leaves the import unfinished.
+    fn roll_back<M: BatchMachine>(
+        &mut self,
+        common: &Common<M>,
+        groups: impl Iterator<Item = GroupId>,
+    ) -> Result<(), StartError> {
+        let states = &common.states;
+        for group in groups {
+            common.clear_machine(group).map_err(storage)?;
+            states.remove_file(group, &states.path(group)).map_err(storage)?;
+            states.complete(group, &states.request(group, None)).map_err(storage)?.ok_or_else(no_space)?;
+            self.receipts.remove(&group);
+        }
+        self.save(&*states.disk)
+    }
+
+    /// Makes an error name the user's export instead of its copy in the data directory.
+    pub fn name_export(&self, group: GroupId, error: StartError) -> StartError {
+        match (error, self.paths.get(&group)) {
+            (StartError::Unreadable { source, .. }, Some(path)) => {
+                StartError::Unreadable { path: path.clone(), source }
+            }
+            (error, _) => error,
+        }
     }
 
     /// Step 3.

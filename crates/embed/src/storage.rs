@@ -143,7 +143,8 @@ fn open_as<M: BatchMachine>(
     imports.begin(&**disk, |group| {
         identity.founders(group).is_some() || recovered.contains_key(&group) || stored.contains_key(&group)
     })?;
-    let imported = imports.install(&common, &mut log, clock.time_of_day_ms())?;
+    let has_live_groups = recovered.keys().any(|group| !imports.is_unfinished(*group));
+    let imported = imports.install(&common, &mut log, has_live_groups, clock.time_of_day_ms())?;
     if !imported.is_empty() {
         recovered.extend(imported.iter().filter_map(|group| Some((*group, log.recovered(*group)?))));
         stored = common.states.list()?;

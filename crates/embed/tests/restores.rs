@@ -154,3 +154,17 @@ async fn a_snapshot_keeps_the_files_of_a_long_read() {
     assert_eq!(words(&nodes[2].group(GROUP)).await, ["a"]);
     assert!(!dir.path().join("3/machines/1/in-use").exists());
 }
+
+#[tokio::test]
+async fn a_failed_import_beside_live_groups_is_undone() {
+    let dir = tempfile::tempdir().unwrap();
+    let export = dir.path().join("export");
+    start(builder(dir.path(), 2).groups([OTHER])).await.group(OTHER).export(&export).await.unwrap();
+    start(builder(dir.path(), 1)).await.group(GROUP).propose(word("live")).await.unwrap();
+    let refuses = |_, step: &str| if step == "load" { Err("wrong format".into()) } else { Ok(()) };
+    let error = try_start(builder(dir.path(), 1).import(OTHER, &export), refuses).await.unwrap_err();
+    assert!(matches!(&error, StartError::Unreadable { path, .. } if *path == export), "{error}");
+    let node = start(builder(dir.path(), 1).groups([GROUP, OTHER])).await;
+    assert_eq!(words(&node.group(GROUP)).await, ["live"]);
+    assert!(words(&node.group(OTHER)).await.is_empty());
+}

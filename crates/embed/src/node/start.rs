@@ -69,8 +69,9 @@ impl<M: BatchMachine> Builder<M> {
     /// durable state machine opens its existing files in [`Place::dir`].
     ///
     /// # Errors
-    /// Same as [`Builder::start`], plus [`StartError::Machine`] if `machine` returns an error for every group.
-    /// Otherwise only the groups that cannot be opened [fail](crate::Status::failed).
+    /// Same as [`Builder::start`], plus [`StartError::Machine`] if `machine` returns an error for every group, or for
+    /// one that is being imported or recovered by force. Otherwise only the groups that cannot be opened
+    /// [fail](crate::Status::failed).
     pub async fn open(
         self,
         machine: impl Fn(&Place<'_>) -> Result<M, Failure> + Send + Sync + 'static,

@@ -71,8 +71,14 @@ pub fn add_groups<M: BatchMachine>(
                 opened.push((start, Adapter::open(common, group, founders, found)));
             }
             // A restore or a forced recovery must not report success for only some of the groups.
-            Err(error) if !has_working_group || is_imported || start.force_new_cluster => return Err(error),
-            Err(error) => engine.add_halted_group(start, Adapter::failed(common, group, founders, error)),
+            Err(error) if is_imported => return Err(inventory.imports.name_export(group, error)),
+            Err(error) if !has_working_group || start.force_new_cluster => return Err(error),
+            Err(error) => {
+                let adapter = Adapter::failed(common, group, founders, error);
+                let replica = Arc::clone(adapter.replica());
+                engine.add_halted_group(start, adapter);
+                replica.set_configuration(engine.membership(group).cloned().unwrap_or_default());
+            }
         }
     }
     // In one loop, the blocks of the replicas could lie between those of the engine, which it soon frees, and keep their pages.
