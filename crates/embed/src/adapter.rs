@@ -179,8 +179,7 @@ impl<M: BatchMachine> Adapter<M> {
         if self.replica.status().excluded && self.common.is_member(self.group(), &configuration) {
             self.replica.include(index);
         }
-        if self.common.divergences.is_resolved_by(self.group(), index, &configuration) {
-            self.common.divergences.remove(self.group());
+        if self.common.divergences.resolve(self.group(), index, &configuration) {
             self.publish_divergence();
         }
         self.replica.set_configuration(configuration);
@@ -188,9 +187,9 @@ impl<M: BatchMachine> Adapter<M> {
     }
 
     /// This replica's digests have been compared with those of another member.
-    fn note_comparison(&self, member: NodeId, comparison: Comparison) {
+    fn note_comparison(&self, member: NodeId, comparison: Comparison, resolvable_after: Index) {
         let Some(index) = comparison.difference else { return };
-        if self.common.divergences.add(self.group(), Divergence { index, member }, self.replica.status().committed) {
+        if self.common.divergences.add(self.group(), Divergence { index, member }, resolvable_after) {
             self.publish_divergence();
         }
     }
@@ -480,7 +479,8 @@ impl<M: BatchMachine> EngineMachine for Adapter<M> {
             None => return Bytes::new(),
             Some(Question::Digests(member, digests)) => {
                 let comparison = self.replica.compare(digests);
-                self.note_comparison(member, comparison);
+                // Earlier configurations, which a restart replays, may predate that member.
+                self.note_comparison(member, comparison, self.replica.status().committed);
                 Answer::Compared(self.common.member, comparison)
             }
             Some(Question::Change(id, change)) => self.common.remote_changes.look_up_or_add(id).unwrap_or_else(|| {
@@ -495,7 +495,9 @@ impl<M: BatchMachine> EngineMachine for Adapter<M> {
         match body.as_deref().and_then(Answer::decode) {
             Some(Answer::Compared(leader, comparison)) => {
                 self.replica.compared(comparison);
-                self.note_comparison(leader, comparison);
+                // A follower is compared only with its leader, so it may differ from all others too. Removing that
+                // leader therefore resolves nothing.
+                self.note_comparison(leader, comparison, Index(u64::MAX));
             }
             Some(_) | None => self.common.proposals.answer([(id, body.ok_or(CallError::Unavailable))]),
         }

@@ -2,7 +2,6 @@
 //! command that differed is usually never compared again.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
@@ -16,7 +15,7 @@ use crate::error::StartError;
 use crate::waiting::lock;
 
 pub struct Divergences {
-    known: Mutex<BTreeMap<GroupId, Known>>,
+    known: Mutex<BTreeMap<GroupId, Vec<Known>>>,
     is_unsaved: AtomicBool,
     disk: Arc<dyn Disk>,
     /// Locked while the file is written, so that an older list cannot replace a newer one.
@@ -26,8 +25,8 @@ pub struct Divergences {
 #[derive(Clone, Copy)]
 struct Known {
     divergence: Divergence,
-    /// The commit index at the time of detection. Earlier configurations may predate the other member.
-    noticed: Index,
+    /// A configuration after this index that lacks the other member resolves the divergence.
+    resolvable_after: Index,
 }
 
 impl Divergences {
@@ -39,34 +38,44 @@ impl Divergences {
                 path.display()
             ))
         })?;
-        let mut known = BTreeMap::new();
-        for [group, index, member, noticed] in rows {
+        let mut known = BTreeMap::<GroupId, Vec<Known>>::new();
+        for [group, index, member, resolvable_after] in rows {
             let divergence = Divergence { index: Index(index), member: NodeId(member) };
-            known.insert(GroupId(group), Known { divergence, noticed: Index(noticed) });
+            known
+                .entry(GroupId(group))
+                .or_default()
+                .push(Known { divergence, resolvable_after: Index(resolvable_after) });
         }
         Ok(Divergences { known: Mutex::new(known), is_unsaved: AtomicBool::new(false), disk, path: Mutex::new(path) })
     }
 
+    /// The earliest divergence of a group.
     pub fn of(&self, group: GroupId) -> Option<Divergence> {
-        lock(&self.known).get(&group).map(|known| known.divergence)
+        lock(&self.known).get(&group)?.iter().map(|known| known.divergence).min_by_key(|divergence| divergence.index)
     }
 
-    /// Keeps the earliest divergence of a group. True if this one is new.
-    pub fn add(&self, group: GroupId, divergence: Divergence, noticed: Index) -> bool {
-        let mut all = lock(&self.known);
-        let is_new = all.get(&group).is_none_or(|known| divergence.index < known.divergence.index);
-        if is_new {
-            all.insert(group, Known { divergence, noticed });
-            self.is_unsaved.store(true, SeqCst);
+    /// Keeps the earliest divergence from each member. True if this one is new.
+    pub fn add(&self, group: GroupId, divergence: Divergence, resolvable_after: Index) -> bool {
+        let mut groups = lock(&self.known);
+        let all = groups.entry(group).or_default();
+        let is_same_member = |known: &Known| known.divergence.member == divergence.member;
+        if all.iter().any(|known| is_same_member(known) && known.divergence.index <= divergence.index) {
+            return false;
         }
-        is_new
+        all.retain(|known| !is_same_member(known));
+        all.push(Known { divergence, resolvable_after });
+        self.is_unsaved.store(true, SeqCst);
+        true
     }
 
-    /// True if the configuration at `index` shows that the member which differs has been removed.
-    pub fn is_resolved_by(&self, group: GroupId, index: Index, members: &Configuration) -> bool {
-        lock(&self.known)
-            .get(&group)
-            .is_some_and(|known| index > known.noticed && !members.is_member(known.divergence.member))
+    /// Forgets the divergences that the configuration at `index` resolves. True if there were any.
+    pub fn resolve(&self, group: GroupId, index: Index, members: &Configuration) -> bool {
+        let mut groups = lock(&self.known);
+        let Some(all) = groups.get_mut(&group) else { return false };
+        let before = all.len();
+        all.retain(|known| index <= known.resolvable_after || members.is_member(known.divergence.member));
+        self.is_unsaved.fetch_or(all.len() < before, SeqCst);
+        all.len() < before
     }
 
     pub fn remove(&self, group: GroupId) {
@@ -81,12 +90,13 @@ impl Divergences {
         if !self.is_unsaved.swap(false, SeqCst) {
             return;
         }
-        let known = lock(&self.known).clone();
-        let rows = known.iter().map(|(group, Known { divergence, noticed })| {
-            [group.0, divergence.index.0, divergence.member.0, noticed.0]
-        });
-        let written: io::Result<()> = write_rows(&*self.disk, &path, rows);
-        if let Err(error) = written {
+        let mut rows = Vec::new();
+        for (group, all) in lock(&self.known).iter() {
+            for Known { divergence, resolvable_after } in all {
+                rows.push([group.0, divergence.index.0, divergence.member.0, resolvable_after.0]);
+            }
+        }
+        if let Err(error) = write_rows(&*self.disk, &path, rows.into_iter()) {
             tracing::warn!(path = %path.display(), %error, "cannot save the list of diverged groups; will try again");
             self.is_unsaved.store(true, SeqCst);
         }

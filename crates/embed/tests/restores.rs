@@ -168,3 +168,20 @@ async fn a_failed_import_beside_live_groups_is_undone() {
     assert_eq!(words(&node.group(GROUP)).await, ["live"]);
     assert!(words(&node.group(OTHER)).await.is_empty());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn removing_a_healthy_leader_does_not_hide_a_divergence() {
+    let dir = tempfile::tempdir().unwrap();
+    let network = network();
+    let member = |id| builder(dir.path(), id).network(&network);
+    let healthy = [start(member(1)).await, start(member(2)).await];
+    let differs = |_, step: &str| if step == "digest" { Err("differs".into()) } else { Ok(()) };
+    let wrong = try_start(member(3), differs).await.unwrap();
+    lead(&healthy[0]).await;
+    healthy[0].group(GROUP).propose(word("a")).await.unwrap();
+    until("it has noticed", || wrong.metrics().diverged == 1).await;
+    lead(&healthy[1]).await;
+    wrong.group(GROUP).remove(NodeId(1)).await.unwrap();
+    wrong.shutdown().await.unwrap();
+    assert_eq!(start(member(3)).await.metrics().diverged, 1);
+}
