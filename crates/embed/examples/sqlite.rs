@@ -255,7 +255,7 @@ async fn answer(group: &Group<Database>, line: &str) -> Result<Value, Failure> {
 
 /// Another member can answer if this one has stopped, and sessions make it safe to repeat a write.
 fn should_retry(error: &CallError) -> bool {
-    error.is_retryable() || matches!(error, CallError::Unknown | CallError::Stopped | CallError::Failed { .. })
+    error.is_retryable() || error.needs_another_member() || *error == CallError::Unknown
 }
 
 async fn serve(group: Group<Database>, socket: TcpStream) -> std::io::Result<()> {

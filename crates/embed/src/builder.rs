@@ -27,6 +27,8 @@ const MEMORY_DIR: &str = "/node";
 const MEMORY_SEGMENT_BYTES: u64 = 1 << 20;
 /// Length of a segment of the log on disk for each group, if there are many.
 const SEGMENT_BYTES_PER_GROUP: u64 = 640;
+/// This is not a setting: with few threads, long reads would hold up the snapshots for lagging members.
+const READER_THREADS: usize = 512;
 /// Limit for the length of a segment.
 const SEGMENT_BYTES_MAX: u64 = 512 << 20;
 
@@ -301,7 +303,7 @@ impl<M: BatchMachine> Builder<M> {
     }
 
     /// Where the data is.
-    pub(crate) fn environment(&self, new_pool: impl Fn() -> Arc<dyn Workers>) -> Result<Environment, StartError> {
+    pub(crate) fn environment(&self, new_pool: impl Fn(usize) -> Arc<dyn Workers>) -> Result<Environment, StartError> {
         let (disk, dir, log): (Arc<dyn Disk>, _, _) = match &self.storage {
             None => {
                 return Err(StartError::Settings(format!(
@@ -331,8 +333,8 @@ impl<M: BatchMachine> Builder<M> {
             log,
             clock,
             entropy,
-            workers: new_pool(),
-            readers: new_pool(),
+            workers: new_pool(self.limits.threads),
+            readers: new_pool(READER_THREADS),
             stopping: Interrupt::default(),
             export_disk: None,
             has_real_files,
@@ -365,7 +367,7 @@ mod tests {
 
     #[track_caller]
     fn refused(builder: Builder<Log>, words: &str) {
-        let Err(error) = builder.plan().and_then(|_| builder.environment(|| Arc::new(Inline))) else {
+        let Err(error) = builder.plan().and_then(|_| builder.environment(|_| Arc::new(Inline))) else {
             panic!("this should be refused")
         };
         assert!(error.to_string().contains(words), "{error}");

@@ -233,6 +233,19 @@ impl CallError {
         )
     }
 
+    /// True if this member cannot serve the group, although other members may. This call has had no effect.
+    #[must_use]
+    pub fn needs_another_member(&self) -> bool {
+        matches!(
+            self,
+            CallError::Stopped
+                | CallError::Failed { .. }
+                | CallError::NotMember { .. }
+                | CallError::WrongIncarnation { .. }
+                | CallError::UnknownGroup { .. }
+        )
+    }
+
     /// True if the request has taken effect, may have, or may still do so. Otherwise this call has had no effect and
     /// never will, so you can also send the request to another member.
     #[must_use]

@@ -42,7 +42,7 @@ impl Limits {
     }
 
     /// After a checkpoint, a group keeps up to this many entries for subscriptions and lagging members. The default is
-    /// 5,000.
+    /// 5,000. With very few, a checkpoint can overtake even a subscriber that keeps up.
     pub fn retained_entries(self, entries: u64) -> Limits {
         Limits { retained_entries: entries, ..self }
     }
@@ -62,8 +62,8 @@ impl Limits {
         Limits { sessions, ..self }
     }
 
-    /// The most threads that run state machines at the same time. Long reads, exports and outgoing snapshots have a
-    /// second pool of the same size. Threads are started only when they are needed. The default is 512.
+    /// The most threads that run state machines at the same time. Threads are started only when they are needed. The
+    /// default is 512. Long reads, exports and outgoing snapshots have a separate pool of up to 512 threads.
     pub fn threads(self, threads: usize) -> Limits {
         Limits { threads, ..self }
     }

@@ -41,8 +41,8 @@ impl Error {
     /// True if the client should send the same line again, preferably to another member.
     fn is_retryable(&self) -> bool {
         match self {
-            Error::Call(CallError::Stopped | CallError::Unknown | CallError::Failed { .. }) => true,
-            Error::Call(error) => error.is_retryable(),
+            Error::Call(CallError::Unknown) => true,
+            Error::Call(error) => error.is_retryable() || error.needs_another_member(),
             Error::Usage | Error::BadLine | Error::BadNumber { .. } | Error::Lock(_) => false,
         }
     }

@@ -86,12 +86,21 @@ impl Drop for Sockets {
     }
 }
 
+/// Stops the node even if its shutdown is cancelled.
+struct ReleaseOnDrop<'a, M: BatchMachine>(&'a Process<M>);
+
+impl<M: BatchMachine> Drop for ReleaseOnDrop<'_, M> {
+    fn drop(&mut self) {
+        self.0.begin_release();
+    }
+}
+
 impl<M: BatchMachine> Process<M> {
     pub async fn shutdown(&self) -> Result<(), ShutdownTimeout> {
+        let release = ReleaseOnDrop(self);
         self.hand_over().await;
         let tasks = self.with_sockets(|sockets| std::mem::take(&mut sockets.tasks));
-        // From here on, the node stops even if this future is cancelled.
-        self.begin_release();
+        drop(release);
         tasks.unwrap_or_default().shutdown().await;
         let timeout = self.context.common.machines.limits.shutdown_timeout;
         tokio::time::timeout(timeout, self.released.clone().changed()).await.map(drop).map_err(|_| ShutdownTimeout)

@@ -141,7 +141,7 @@ impl<M: BatchMachine> Builder<M> {
     fn real_environment(&self) -> Result<Environment, StartError> {
         let runtime = Handle::try_current()
             .map_err(|_| StartError::Settings("a node must be started in a tokio runtime".to_owned()))?;
-        self.environment(|| Arc::new(Threads::new(runtime.clone(), self.limits.threads)))
+        self.environment(|threads| Arc::new(Threads::new(runtime.clone(), threads)))
     }
 
     /// Reports what this stopped node's data contains for each group, and therefore what may be lost if you

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use bytes::Buf;
-use kontiki_raft::Term;
+use kontiki_raft::{Index, Term};
 
 use crate::batch::Failure;
 use crate::call_error::CallError;
@@ -13,6 +13,7 @@ use crate::time::Timestamp;
 use crate::typed::group::{Group, timed};
 use crate::typed::machine::StateMachine;
 use crate::typed::reply::{ProposeResult, decode_result, encode_command};
+use crate::typed::subscription::Subscription;
 
 /// This member's leadership of a group in one term. [`Group::run_as_leader`] passes it to your task.
 ///
@@ -82,6 +83,12 @@ impl<M: StateMachine> Leader<M> {
         check: impl Fn(&M) -> Option<T> + Send + Sync + 'static,
     ) -> Result<T, CallError> {
         self.group.wait_for(check).await
+    }
+
+    /// Same as [`Group::subscribe`].
+    #[must_use]
+    pub fn subscribe(&self, after: Index) -> Subscription<M> {
+        self.group.subscribe(after)
     }
 
     /// Waits until this member learns that the leadership has ended, or stops serving the group.

@@ -74,6 +74,8 @@ impl<M: StateMachine> Group<M> {
     ///
     /// Start from the index of a [read](Group::read_indexed), a proposal or an earlier event, or from `Index(0)`. The
     /// commands come from the [retained log](crate::Limits::retained_entries), so a subscriber can resume after a restart.
+    /// After a [forced recovery](super::Builder::force_new_cluster), start from a new read: the indexes of the lost
+    /// commands are used again.
     #[must_use]
     pub fn subscribe(&self, after: Index) -> Subscription<M> {
         // The first entry is never a command, and the log of a created group begins after it.
