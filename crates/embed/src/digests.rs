@@ -15,8 +15,9 @@ const ASK_AGAIN: Duration = Duration::from_millis(100);
 
 /// Two members had different digests after the same command, so the state machine is not deterministic. Both keep
 /// running, because the library cannot tell which is correct. Fix the state machine, and replace the member whose state
-/// is wrong. A node reports the divergence across restarts, until the other member is removed from the group or you call
-/// [`Group::dismiss_divergence`](crate::typed::Group::dismiss_divergence).
+/// is wrong. A node reports the divergence across restarts, until you call
+/// [`Group::dismiss_divergence`](crate::typed::Group::dismiss_divergence). On the leader that detected it, removing the
+/// other member also ends the report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub struct Divergence {

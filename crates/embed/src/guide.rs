@@ -2,16 +2,16 @@
 //!
 //! Every Rust listing is a complete `src/main.rs`, without hidden lines.
 //!
-//! 1. [`first_service`]: `Cargo.toml`, a state machine, and three members in one process
-//! 2. [`retries`]: errors, sessions and external clients
-//! 3. [`reads`]: consistency, waiting for a condition, and subscriptions
-//! 4. [`time`]: timestamps, deadlines and leases
-//! 5. [`leader_tasks`]: work that only the leader does, and fencing
-//! 6. [`durable`]: a state machine on redb, streaming snapshots, and backups
-//! 7. [`deployment`]: three machines, limits, shutdown and membership
-//! 8. [`many_groups`]: Multi-Raft
-//! 9. [`formats`]: changing commands and snapshots in a running cluster
-//! 10. [`migration`]: moving from the byte-level API
+//! 1. [`first_service`] covers `Cargo.toml`, a state machine, and three members in one process
+//! 2. [`retries`] covers errors, sessions and external clients
+//! 3. [`reads`] covers consistency, waiting for a condition, and subscriptions
+//! 4. [`time`] covers timestamps, deadlines and leases
+//! 5. [`leader_tasks`] covers work that only the leader does, and fencing
+//! 6. [`durable`] covers a state machine on redb, streaming snapshots, and backups
+//! 7. [`deployment`] covers three machines, limits, shutdown and membership
+//! 8. [`many_groups`] covers Multi-Raft
+//! 9. [`formats`] covers changing commands and snapshots in a running cluster
+//! 10. [`migration`] covers moving from the byte-level API
 
 // The links in the chapters are resolved in this scope.
 #[cfg(doc)]
