@@ -580,9 +580,7 @@ impl<M: BatchMachine> EngineMachine for Adapter<M> {
         self.work.take_if(|work| work.is_done());
         if self.replica.observe(self.common.member, &progress) {
             self.common.leader_changes.fetch_add(1, Relaxed);
-            if progress.leader == Some(self.common.member) {
-                self.refresh_deadline();
-            }
+            self.refresh_deadline();
             let (group, leader, term) = (self.group().0, progress.leader.map(|id| id.0), progress.term.0);
             // The elections of thousands of groups would flood a log.
             match self.common.replicas.are_several() {

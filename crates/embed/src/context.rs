@@ -19,6 +19,7 @@ use crate::entry::{self, Proposer, Request};
 use crate::remote::{Answer, Change, endangers};
 use crate::settings::Settings;
 use crate::time::Timestamp;
+use crate::timers::Role;
 
 /// What a node and the handles of its groups share.
 pub struct NodeContext<M: BatchMachine> {
@@ -102,21 +103,24 @@ impl<M: BatchMachine> NodeContext<M> {
         });
     }
 
-    /// Appends a tick to each group that this node leads when its deadline passes. Returns when the node stops.
+    /// Proposes a tick to each group when its deadline passes. Returns when the node stops.
     pub async fn run_timers(self: Arc<Self>) {
         let Common { member, timers, replicas, proposals, .. } = &*self.common;
         // A tick can be refused or lost. But if the state machine is behind, the last one is probably in its queue.
-        let retry_after = |group| {
+        let Settings { election_timeout, heartbeat_interval, .. } = self.settings;
+        let role_in = |group| {
             let status = replicas.get(group)?.status();
             let is_behind = status.applied < status.committed;
-            status.leads.then_some(if is_behind {
-                self.settings.election_timeout
-            } else {
-                self.settings.heartbeat_interval
-            })
+            if status.leads {
+                return Some(Role::Leader {
+                    retry_after: if is_behind { election_timeout } else { heartbeat_interval },
+                });
+            }
+            let patience = if is_behind { self.settings.request_timeout } else { 2 * election_timeout };
+            (status.leader.is_some() && !status.excluded).then_some(Role::Follower { patience })
         };
         while !self.has_stopped() {
-            while let Some(group) = timers.next_due(retry_after) {
+            while let Some(group) = timers.next_due(role_in) {
                 let proposer = Proposer { member: *member, token: proposals.unused_token() };
                 let payload = entry::encode(proposer, Request::Tick(Timestamp::default()));
                 if !self.inbox.post(Event::Propose { group, payload }) {

@@ -25,6 +25,17 @@ pub struct Timers {
     pub changed: Notify,
 }
 
+/// How this node watches the deadline of a group.
+pub enum Role {
+    Leader {
+        retry_after: Duration,
+    },
+    /// A leader whose state machine hangs does not know the deadline, so a follower steps in after this time.
+    Follower {
+        patience: Duration,
+    },
+}
+
 #[derive(Default)]
 struct Table {
     groups: BTreeMap<GroupId, Timer>,
@@ -113,19 +124,25 @@ impl Timers {
         }
     }
 
-    /// Returns a group whose deadline has passed. `retry_after` says when to return the group again if its deadline has
-    /// not changed by then, or `None` if the group is led elsewhere; its next [observation](Timers::observe) rearms it.
-    pub fn next_due(&self, retry_after: impl Fn(GroupId) -> Option<Duration>) -> Option<GroupId> {
+    /// Returns a group that needs a tick, and does so again later unless its deadline changes. A group without a role
+    /// is ignored until its next [observation](Timers::observe).
+    pub fn next_due(&self, role_in: impl Fn(GroupId) -> Option<Role>) -> Option<GroupId> {
         let now = self.clock.now();
         let mut table = lock(&self.table);
         while let Some(&(_, group)) = table.alarms.first().filter(|(at, _)| *at <= now) {
-            let Some(retry) = retry_after(group) else {
+            let Some(role) = role_in(group) else {
                 table.set_alarm(group, None);
                 continue;
             };
             let timer = table.groups.get_mut(&group).expect("an alarm belongs to a timer");
             let deadline = timer.deadline.expect("an alarm has a deadline");
-            let remaining = deadline.duration_since(timer.advance(self.wall_clock(), now));
+            let time = match role {
+                Role::Leader { .. } => timer.advance(self.wall_clock(), now),
+                // Its own wall clock may be ahead of the leader's.
+                Role::Follower { patience } => timer.advance(Timestamp::default(), now) - patience,
+            };
+            let (Role::Leader { retry_after: retry } | Role::Follower { patience: retry }) = role;
+            let remaining = deadline.duration_since(time);
             if remaining.is_zero() {
                 table.set_alarm(group, Some(now + retry));
                 return Some(group);

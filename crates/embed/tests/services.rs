@@ -7,7 +7,7 @@ use std::time::Duration;
 use kontiki_embed::typed::*;
 
 use crate::journal::*;
-use crate::support::{GROUP, OTHER, soon, until};
+use crate::support::{GROUP, Gate, OTHER, soon, until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deposed_leader_decides_nothing() {
@@ -130,4 +130,20 @@ async fn only_a_subscriber_that_has_missed_commands_is_told_of_compaction() {
     assert_eq!(group.subscribe(state.index).next().await.unwrap().command, Some(word("b")));
     let brief = group.with_timeout(Duration::from_millis(50));
     assert_eq!(brief.read_after(Index(u64::MAX), |_| ()).await, Err(CallError::Unavailable));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deadline_passes_although_the_state_machine_of_the_leader_hangs() {
+    let dir = tempfile::tempdir().unwrap();
+    let network = network();
+    let member = |id| builder(dir.path(), id).network(&network);
+    let (key, gate) = Gate::new();
+    let leader = start_with(member(1), "alarm", move || gate.pass()).await;
+    let followers = [start(member(2)).await, start(member(3)).await];
+    lead(&leader).await;
+    let group = followers[0].group(GROUP);
+    group.propose(Note::Alarm(Duration::from_millis(100))).await.unwrap();
+    let ring = group.wait_for(|journal| journal.content.lines.get(1).cloned());
+    assert_eq!(tokio::time::timeout(Duration::from_secs(30), ring).await.unwrap().unwrap().word, "ring");
+    drop(key);
 }

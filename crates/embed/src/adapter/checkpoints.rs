@@ -217,6 +217,7 @@ impl<M: BatchMachine> Adapter<M> {
             common.signal(group, Signal::Wake);
             Ok(state)
         });
+        self.refresh_deadline();
         Ok(())
     }
 }
