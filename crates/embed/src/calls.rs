@@ -26,7 +26,7 @@ use crate::replica::{Members, Replica, Status};
 use crate::waiting::lock;
 
 /// Longer timeouts would overflow the clocks.
-const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);
+pub const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);
 
 /// Makes calls to one group of a node.
 pub struct Caller<M: BatchMachine> {

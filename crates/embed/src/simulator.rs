@@ -34,13 +34,7 @@ use crate::workers::{Job, Workers};
 #[cfg(test)]
 mod durable_tests;
 #[cfg(test)]
-mod journal;
-#[cfg(test)]
-mod recovery_tests;
-#[cfg(test)]
 mod tests;
-#[cfg(test)]
-mod typed_tests;
 
 /// The group of a simulated cluster.
 const GROUP: GroupId = GroupId(1);
@@ -59,7 +53,7 @@ type Live<M> = Arc<dyn Fn(Client<M>) -> Ended + Send + Sync>;
 type Check<M> = Arc<dyn Fn(&[&M]) -> Result<(), String> + Send + Sync>;
 type Make<M> = Arc<dyn Fn(&Place<'_>) -> Result<M, Failure> + Send + Sync>;
 
-/// A deterministic simulation test of a state machine.
+/// A deterministic simulation test of a byte-level state machine. For the typed API, use `typed::Simulation`.
 ///
 /// The whole cluster runs on a single thread, with the production code for the log, consensus and checkpoints. Disks,
 /// networks and clocks are simulated: members crash, disks are slow or corrupt data, and messages are lost. The same

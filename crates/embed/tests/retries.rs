@@ -17,6 +17,9 @@ async fn a_retry_after_a_timeout_is_executed_once() {
     let group = node.group(GROUP);
     let mut session = group.open_session().await.unwrap();
     cancel(session.propose(word("pay"))).await;
+    session.set_timeout(BRIEF);
+    assert_eq!(session.propose(word("pay")).await, Err(CallError::Unresolved.into()));
+    session.set_timeout(Duration::MAX);
     let timeout = group.with_timeout(BRIEF).propose_once(session.id(), 1, word("pay")).await.unwrap_err();
     assert!(timeout.is_retryable() && timeout.may_have_taken_effect(), "{timeout}");
     let timeout = group.with_timeout(BRIEF).propose(word("no session")).await.unwrap_err();

@@ -43,6 +43,7 @@ async fn a_leader_task_follows_the_leadership_of_a_quiesced_group() {
         let weak = weak.clone();
         async move {
             leader.propose(word(if is_first { "" } else { "started" })).await?;
+            leader.sleep(Duration::from_millis(1)).await;
             let _running = weak.upgrade();
             std::future::pending().await
         }

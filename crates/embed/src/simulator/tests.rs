@@ -1,5 +1,9 @@
 //! Groups that split while members crash, links break and disks are damaged; and a group whose operator makes mistakes.
 
+mod journal;
+mod recovery;
+mod typed_api;
+
 use std::io::Read;
 
 use bytes::Bytes;

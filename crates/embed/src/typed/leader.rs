@@ -1,12 +1,14 @@
 //! Work that only the leader does, fenced by its term.
 
 use std::fmt;
+use std::time::Duration;
 
 use bytes::Buf;
 use kontiki_raft::{Index, Term};
 
 use crate::batch::Failure;
 use crate::call_error::CallError;
+use crate::calls::TIMEOUT_MAX;
 use crate::entry::{Condition, Request};
 use crate::replica::Status;
 use crate::time::Timestamp;
@@ -89,6 +91,11 @@ impl<M: StateMachine> Leader<M> {
     #[must_use]
     pub fn subscribe(&self, after: Index) -> Subscription<M> {
         self.group.subscribe(after)
+    }
+
+    /// Waits on the node's clock, so that a periodic task also works in the simulator.
+    pub async fn sleep(&self, time: Duration) {
+        self.group.caller.context.pause(time.min(TIMEOUT_MAX)).await;
     }
 
     /// Waits until this member learns that the leadership has ended, or stops serving the group.

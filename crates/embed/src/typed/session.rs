@@ -1,6 +1,7 @@
 //! Typed commands that are executed exactly once.
 
 use std::fmt;
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -48,6 +49,11 @@ impl<M: StateMachine> Session<M> {
     #[must_use]
     pub fn id(&self) -> SessionId {
         self.id
+    }
+
+    /// Sets the timeout of later calls. It begins as that of the handle that opened the session.
+    pub fn set_timeout(&mut self, timeout: Duration) {
+        self.group = self.group.with_timeout(timeout);
     }
 
     /// Like [`Group::propose`], but safe to retry. After a call has timed out or was cancelled, **the next call is a

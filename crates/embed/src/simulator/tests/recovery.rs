@@ -5,8 +5,8 @@ use kontiki_sim::{ClockFault, Shape, Target};
 use kontiki_world::{Damage, Disk, Fault, FaultyDisk, Operation, SimDisk};
 
 use super::journal::{self, Command, Coverage, DiskJournal, Line, Machine, MemoryJournal, check_order, inspect};
-use super::*;
 use crate::adapter::common::Common;
+use crate::simulator::*;
 use crate::typed::Client;
 use crate::typed::erased::Erased;
 

@@ -4,7 +4,7 @@ use kontiki_raft::Index;
 use kontiki_sim::{ScriptLine, Shape, Target};
 
 use super::journal::{self, Command, Coverage, DiskJournal, Line, Machine, MemoryJournal, check_order, inspect};
-use super::*;
+use crate::simulator::*;
 use crate::typed::erased::Erased;
 use crate::typed::{CallError, Client, Event, Leader, ProposeError, ProposeResult, Session};
 

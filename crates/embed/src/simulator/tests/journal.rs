@@ -8,8 +8,8 @@ use kontiki_world::data_dir::{read_file, replace_file};
 use kontiki_world::{Disk, File, OpenMode};
 use serde::{Deserialize, Serialize};
 
-use super::*;
 use crate::adapter::common::Common;
+use crate::simulator::*;
 use crate::typed::erased::Erased;
 use crate::typed::{self, ApplyError, Context, Durable, InMemory, OnDisk, Record, Snapshot, StateMachine, Timestamp};
 
