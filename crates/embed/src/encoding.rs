@@ -1,6 +1,6 @@
 //! Rust values as bytes: a marker, a version, and the value in the format of the crate `postcard`.
 
-mod shape;
+pub mod shape;
 
 use std::borrow::Cow;
 use std::io::Read;
@@ -14,7 +14,7 @@ use crate::machine::Snapshot;
 /// The first bytes of an encoded value. No text in UTF-8 begins like this.
 pub const MARKER: [u8; 2] = [0xff, b'T'];
 /// Room for a typical command or result, so that its buffer does not have to grow.
-pub const TYPICAL_BYTES: usize = 64;
+const TYPICAL_BYTES: usize = 64;
 
 /// The deepest nesting of a command, which may come from a client. States and results are not limited.
 pub const COMMAND_DEPTH_MAX: u32 = 512;
@@ -24,7 +24,7 @@ pub const ANY_DEPTH: u32 = u32::MAX;
 #[derive(Debug, thiserror::Error)]
 #[error(
     "the value does not survive a serialization round trip: {0}. Avoid serde's `flatten`, `tag`, `untagged` and \
-     `skip_serializing_if` attributes, and self-describing types such as `serde_json::Value`"
+     `skip_serializing_if` attributes, skipped variants, and self-describing types such as `serde_json::Value`"
 )]
 pub struct RoundTrip(#[source] pub Failure);
 
@@ -87,22 +87,29 @@ pub fn whole<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Failure> {
     }
 }
 
-/// Appends a value to a buffer.
-pub fn append(bytes: Vec<u8>, value: &impl Serialize, depth_max: u32) -> Result<Vec<u8>, Failure> {
-    shape::check(value, depth_max)?;
-    Ok(postcard::to_extend(value, bytes)?)
+/// An encoded value that may not decode as itself. That must show before the bytes are the only copy.
+pub struct Unverified {
+    bytes: Vec<u8>,
+    fingerprint: u64,
 }
 
-pub fn encode(version: u16, value: &impl Serialize, depth_max: u32) -> Result<Vec<u8>, RoundTrip> {
+/// Encodes a value after a marker and a version.
+pub fn encode(marker: [u8; 2], version: u16, value: &impl Serialize, depth_max: u32) -> Result<Unverified, Failure> {
+    let fingerprint = shape::fingerprint(value, depth_max)?;
     let mut bytes = Vec::with_capacity(TYPICAL_BYTES);
-    bytes.extend(MARKER);
+    bytes.extend(marker);
     bytes.extend(version.to_le_bytes());
-    append(bytes, value, depth_max).map_err(RoundTrip)
+    Ok(Unverified { bytes: postcard::to_extend(value, bytes)?, fingerprint })
 }
 
-/// Some types can be encoded but not decoded. That must show before the bytes are the only copy.
-pub fn verify<T: DeserializeOwned>(bytes: &[u8]) -> Result<(), RoundTrip> {
-    Versioned::parse(bytes).decode::<T>().map(drop).map_err(RoundTrip)
+impl Unverified {
+    pub fn verify<T: Serialize + DeserializeOwned>(self) -> Result<Vec<u8>, Failure> {
+        let decoded: T = whole(&self.bytes[MARKER.len() + size_of::<u16>()..])?;
+        if shape::fingerprint(&decoded, ANY_DEPTH)? != self.fingerprint {
+            return Err("it decodes as a different value".into());
+        }
+        Ok(self.bytes)
+    }
 }
 
 impl Snapshot {
@@ -127,9 +134,9 @@ impl Snapshot {
         version: u16,
         state: &T,
     ) -> Result<Snapshot, Failure> {
-        let bytes = encode(version, state, ANY_DEPTH)?;
+        let encoded = encode(MARKER, version, state, ANY_DEPTH).map_err(RoundTrip)?;
         Ok(Snapshot::write_later(move |out| {
-            verify::<T>(&bytes)?;
+            let bytes = encoded.verify::<T>().map_err(RoundTrip)?;
             Ok(out.write_all(&bytes)?)
         }))
     }

@@ -7,7 +7,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::batch::{Applied, Batch, BatchMachine, Command, Failure, Outcome};
-use crate::encoding::{ANY_DEPTH, MARKER, append, whole};
+use crate::encoding::{ANY_DEPTH, MARKER, shape, whole};
 use crate::error::Error;
 use crate::group::Group;
 use crate::session::Session;
@@ -58,7 +58,7 @@ pub trait TypedCommand: Serialize + DeserializeOwned {
     /// If the command cannot be encoded, or cannot be decoded again. Such a command would stop all members.
     fn encode(&self) -> Result<Vec<u8>, Error> {
         let head = [MARKER, Self::VERSION.to_le_bytes()].concat();
-        let bytes = append(head, self, ANY_DEPTH);
+        let bytes = append(head, self);
         let checked = bytes.and_then(|bytes| whole::<Self>(&bytes[4..]).map(|_| bytes));
         checked.map_err(|error| Error::Rejected {
             reason: format!(
@@ -121,6 +121,13 @@ impl Encoded<'_> {
     }
 }
 
+/// Appends a value, unless serde skips one of its fields. Released programs may normalize values as they decode them,
+/// so the fingerprint is not compared.
+fn append(bytes: Vec<u8>, value: &impl Serialize) -> Result<Vec<u8>, Failure> {
+    shape::fingerprint(value, ANY_DEPTH)?;
+    Ok(postcard::to_extend(value, bytes)?)
+}
+
 impl<'a> Command<'a> {
     /// Returns the encoded typed command, or `None` if the command was proposed as plain bytes.
     #[must_use]
@@ -138,7 +145,7 @@ impl Outcome {
     /// None. If `output` cannot be encoded, the caller of the command gets [`Error::Unknown`].
     #[deprecated(since = "0.1.3", note = "use `typed::StateMachine`, which ties commands to their state machine")]
     pub fn typed(output: &impl Serialize) -> Result<Outcome, Failure> {
-        let encoded = append(Vec::new(), output, ANY_DEPTH).unwrap_or_else(|error| {
+        let encoded = append(Vec::new(), output).unwrap_or_else(|error| {
             tracing::error!(%error, "a command was applied, but its output cannot be encoded");
             UNENCODABLE.to_vec()
         });

@@ -20,12 +20,24 @@ enum Order {
     Statement,
     Attach(serde_json::Value),
     Nested(Box<Order>),
+    Move(Movement),
+    Tags(std::collections::HashSet<u64>),
     Put {
         #[serde(skip_serializing_if = "Option::is_none")]
         ttl: Option<u8>,
         key: u8,
         data: Vec<u8>,
     },
+}
+
+/// Serde counts the skipped variant when it writes, but not when it reads.
+#[derive(Debug, Serialize, Deserialize)]
+enum Movement {
+    #[serde(skip)]
+    #[allow(dead_code)]
+    Local,
+    In(u64),
+    Out(u64),
 }
 
 /// With this balance, the snapshot has a type that cannot be decoded.
@@ -79,10 +91,11 @@ async fn a_value_that_cannot_be_encoded_fails_only_its_call() {
     let deep = (0..600).fold(Order::Statement, |inner, _| Order::Nested(Box::new(inner)));
     // Without its first field, this decodes as another valid command.
     let shifted = Order::Put { ttl: None, key: 0, data: vec![2, 7, 7] };
-    for order in [Order::Attach(1.into()), deep, shifted] {
+    for order in [Order::Attach(1.into()), deep, shifted, Order::Move(Movement::In(500))] {
         let command = group.propose(order).await.unwrap_err();
         assert!(matches!(command, ProposeError::Call(CallError::Encoding { .. })), "{command}");
     }
+    group.propose(Order::Tags((0..100).collect())).await.unwrap();
     let result = group.propose(Order::Statement).await.unwrap_err();
     assert!(matches!(result, ProposeError::Call(CallError::UnreadableResult { .. })), "{result}");
     group.propose(Order::Deposit(5)).await.unwrap();
@@ -145,5 +158,9 @@ async fn a_snapshot_that_could_not_be_restored_stops_only_its_group() {
     broken.propose(Order::Deposit(UNSAVABLE)).await.unwrap();
     let error = broken.checkpoint().await.unwrap_err();
     assert!(matches!(&error, CallError::Failed { reason, .. } if reason.contains("round trip")), "{error}");
+    let parent = node.create_group(GroupId(3), [NodeId(1)]).await.unwrap();
+    parent.propose(Order::Deposit(UNSAVABLE)).await.unwrap();
+    parent.with_timeout(std::time::Duration::from_millis(100)).split("").await.unwrap_err();
+    soon(parent.wait_until(|report| report.status.failed)).await.unwrap();
     node.group(GROUP).propose(Order::Deposit(1)).await.unwrap();
 }

@@ -71,6 +71,11 @@ impl<M: BatchMachine> Adapter<M> {
         let (configuration, state, capture) = match first {
             Some((configuration, mut state)) => {
                 let meta = SnapshotMeta { position: FIRST_STATE, configuration: Arc::clone(&configuration) };
+                // The engine cannot halt a replica that it is still creating, so an error in the real write would stop
+                // the whole node. Here it fails only the creation, or the group that is being split.
+                if common.machines.kind.is_typed && !common.is_durable() && reservation.is_some() {
+                    catch(|| state.machine.save_snapshot()?.write(&mut std::io::sink()))?;
+                }
                 let capture = Capture::finished(FIRST_STATE, catch(|| state.checkpoint(meta))?);
                 (configuration, state, Some(capture))
             }

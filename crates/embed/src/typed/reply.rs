@@ -5,7 +5,7 @@ use kontiki_raft::Index;
 
 use crate::batch::Failure;
 use crate::call_error::{CallError, Cause};
-use crate::encoding::{self, ANY_DEPTH, COMMAND_DEPTH_MAX, RoundTrip, TYPICAL_BYTES, Versioned, whole};
+use crate::encoding::{self, ANY_DEPTH, COMMAND_DEPTH_MAX, MARKER, RoundTrip, Unverified, Versioned, whole};
 use crate::typed::machine::StateMachine;
 
 /// The first bytes of an encoded result, and of the reason why a result could not be encoded.
@@ -54,10 +54,9 @@ impl<E> ProposeError<E> {
 /// A command that cannot be decoded would stop all members, so it is refused here.
 pub fn encode_command<M: StateMachine>(command: &M::Command) -> Result<Vec<u8>, CallError> {
     const { assert!(M::VERSION > 0, "StateMachine::VERSION starts at 1") };
-    let refuse = |error| CallError::Encoding { source: Cause::new(error) };
-    let bytes = encoding::encode(M::VERSION, command, COMMAND_DEPTH_MAX).map_err(refuse)?;
-    encoding::verify::<M::Command>(&bytes).map_err(refuse)?;
-    Ok(bytes)
+    let encoded = encoding::encode(MARKER, M::VERSION, command, COMMAND_DEPTH_MAX);
+    let verified = encoded.and_then(Unverified::verify::<M::Command>);
+    verified.map_err(|error| CallError::Encoding { source: Cause::new(RoundTrip(error)) })
 }
 
 pub fn decode_command<M: StateMachine>(bytes: &[u8]) -> Result<M::Command, Failure> {
@@ -72,11 +71,9 @@ pub fn decode_command<M: StateMachine>(bytes: &[u8]) -> Result<M::Command, Failu
 
 /// This never fails: the command has been applied, so only its caller is affected.
 pub fn encode_result<M: StateMachine>(index: Index, result: &Result<M::Output, M::Error>) -> Bytes {
-    let mut bytes = Vec::with_capacity(TYPICAL_BYTES);
-    bytes.extend(RESULT);
-    bytes.extend(M::VERSION.to_le_bytes());
-    let encoded = encoding::append(bytes, &(index, result), ANY_DEPTH);
-    encoded.unwrap_or_else(|error| [&UNENCODABLE, error.to_string().as_bytes()].concat()).into()
+    let encoded = encoding::encode(RESULT, M::VERSION, &(index, result), ANY_DEPTH);
+    let verified = encoded.and_then(Unverified::verify::<(Index, Result<M::Output, M::Error>)>);
+    verified.unwrap_or_else(|error| [&UNENCODABLE, error.to_string().as_bytes()].concat()).into()
 }
 
 pub fn decode_result<M: StateMachine>(bytes: &[u8]) -> ProposeResult<M> {
