@@ -106,21 +106,13 @@ impl<M: BatchMachine> NodeContext<M> {
     /// Proposes a tick to each group when its deadline passes. Returns when the node stops.
     pub async fn run_timers(self: Arc<Self>) {
         let Common { member, timers, replicas, proposals, .. } = &*self.common;
-        // A tick can be refused or lost. But if the state machine is behind, the last one is probably in its queue.
-        let Settings { election_timeout, heartbeat_interval, .. } = self.settings;
         let role_in = |group| {
             let status = replicas.get(group)?.status();
-            let is_behind = status.applied < status.committed;
-            if status.leads {
-                return Some(Role::Leader {
-                    retry_after: if is_behind { election_timeout } else { heartbeat_interval },
-                });
-            }
-            let patience = if is_behind { self.settings.request_timeout } else { 2 * election_timeout };
-            (status.leader.is_some() && !status.excluded).then_some(Role::Follower { patience })
+            let role = if status.leads { Role::Leader } else { Role::Follower };
+            (status.leader.is_some() && !status.excluded).then_some(role)
         };
         while !self.has_stopped() {
-            while let Some(group) = timers.next_due(role_in) {
+            while let Some(group) = timers.next_due(self.settings.election_timeout, role_in) {
                 let proposer = Proposer { member: *member, token: proposals.unused_token() };
                 let payload = entry::encode(proposer, Request::Tick(Timestamp::default()));
                 if !self.inbox.post(Event::Propose { group, payload }) {

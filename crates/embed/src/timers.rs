@@ -17,6 +17,12 @@ use crate::waiting::lock;
 const SLEW: u32 = 100;
 /// A distant deadline is looked at again after this time, because the wall clock may have been set.
 const SLEEP_MAX: Duration = Duration::from_secs(60);
+/// When thousands of deadlines pass together, more ticks than this would crowd out heartbeats and commands.
+const TICKS_IN_FLIGHT_MAX: usize = 256;
+/// The wait for an unanswered tick doubles at most this often.
+const DOUBLINGS_MAX: u32 = 4;
+/// The pause before the next tick if an entry was applied, but the state machine has kept its deadline.
+const TICK_AGAIN: Duration = Duration::from_millis(100);
 
 pub struct Timers {
     clock: Arc<dyn Clock>,
@@ -27,13 +33,9 @@ pub struct Timers {
 
 /// How this node watches the deadline of a group.
 pub enum Role {
-    Leader {
-        retry_after: Duration,
-    },
-    /// A leader whose state machine hangs does not know the deadline, so a follower steps in after this time.
-    Follower {
-        patience: Duration,
-    },
+    Leader,
+    /// A leader whose state machine hangs does not know the deadline, so a follower steps in when it is overdue.
+    Follower,
 }
 
 #[derive(Default)]
@@ -41,6 +43,8 @@ struct Table {
     groups: BTreeMap<GroupId, Timer>,
     /// The alarm of each group that has one.
     alarms: BTreeSet<(Duration, GroupId)>,
+    /// The groups that wait for a tick, with the time at which it counts as lost.
+    in_flight: BTreeMap<GroupId, Duration>,
 }
 
 #[derive(Default)]
@@ -51,23 +55,40 @@ struct Timer {
     deadline: Option<Timestamp>,
     /// When to look at the deadline, by the monotonic clock.
     alarm: Option<Duration>,
+    /// The number of ticks since the state last changed.
+    unanswered: u32,
 }
 
 impl Timer {
-    /// The group's time, which is at least `known`. It keeps running if the wall clock is behind. If it stood still,
-    /// no lease would expire for as long as an earlier leader's clock had been ahead.
-    fn advance(&mut self, known: Timestamp, now: Duration) -> Timestamp {
+    /// The group's time according to its applied entries. It keeps running if the wall clock is behind. If it stood
+    /// still, no lease would expire for as long as an earlier leader's clock had been ahead.
+    fn projected(&self, now: Duration) -> Timestamp {
         let elapsed = now.saturating_sub(self.anchored_at);
-        let projected = self.anchor + (elapsed - elapsed / SLEW);
-        if known > projected {
-            self.anchor = known;
+        self.anchor + (elapsed - elapsed / SLEW)
+    }
+
+    /// Only applied entries move the anchor. A wrong wall clock whose entries were never committed leaves no trace.
+    fn advance(&mut self, applied: Timestamp, now: Duration) {
+        if applied > self.projected(now) {
+            self.anchor = applied;
             self.anchored_at = now;
         }
-        known.max(projected)
     }
 }
 
 impl Table {
+    fn is_saturated(&self) -> bool {
+        self.in_flight.len() >= TICKS_IN_FLIGHT_MAX
+    }
+
+    fn next_look(&self) -> Option<Duration> {
+        if self.is_saturated() {
+            self.in_flight.values().min().copied()
+        } else {
+            self.alarms.first().map(|(at, _)| *at)
+        }
+    }
+
     fn set_alarm(&mut self, group: GroupId, alarm: Option<Duration>) {
         let Some(timer) = self.groups.get_mut(&group) else { return };
         if let Some(former) = std::mem::replace(&mut timer.alarm, alarm) {
@@ -88,20 +109,28 @@ impl Timers {
 
     /// The time for an entry that this leader appends now.
     pub fn stamp(&self, group: GroupId) -> Timestamp {
-        lock(&self.table).groups.entry(group).or_default().advance(self.wall_clock(), self.clock.now())
+        let projected = lock(&self.table).groups.get(&group).map(|timer| timer.projected(self.clock.now()));
+        self.wall_clock().max(projected.unwrap_or_default())
     }
 
     /// A group's state has reached `time`, and its state machine wants to be called at `deadline`.
     pub fn observe(&self, group: GroupId, time: Timestamp, deadline: Option<Timestamp>) {
         let now = self.clock.now();
         let mut table = lock(&self.table);
+        if table.in_flight.remove(&group).is_some() {
+            self.changed.notify_one();
+        }
         let timer = table.groups.entry(group).or_default();
-        let time = timer.advance(time, now);
-        if timer.deadline == deadline && timer.alarm.is_some() == deadline.is_some() {
+        timer.advance(time, now);
+        let was_ticked = std::mem::take(&mut timer.unanswered) > 0;
+        let is_same = timer.deadline == deadline;
+        if is_same && !was_ticked && timer.alarm.is_some() == deadline.is_some() {
             return;
         }
         timer.deadline = deadline;
-        let alarm = deadline.map(|deadline| now + deadline.duration_since(time.max(self.wall_clock())).min(SLEEP_MAX));
+        let time = timer.projected(now).max(self.wall_clock());
+        let least = if is_same && was_ticked { TICK_AGAIN } else { Duration::ZERO };
+        let alarm = deadline.map(|deadline| now + deadline.duration_since(time).clamp(least, SLEEP_MAX));
         let is_first = alarm.is_some_and(|at| table.alarms.first().is_none_or(|(first, _)| at < *first));
         table.set_alarm(group, alarm);
         if is_first {
@@ -117,7 +146,7 @@ impl Timers {
 
     /// Waits until the first alarm is due or has changed.
     pub async fn wait(&self) {
-        let first = lock(&self.table).alarms.first().map(|(at, _)| *at);
+        let first = lock(&self.table).next_look();
         match first {
             Some(at) => _ = before(&*self.clock, at, self.changed.notified()).await,
             None => self.changed.notified().await,
@@ -125,10 +154,16 @@ impl Timers {
     }
 
     /// Returns a group that needs a tick, and does so again later unless its deadline changes. A group without a role
-    /// is ignored until its next [observation](Timers::observe).
-    pub fn next_due(&self, role_in: impl Fn(GroupId) -> Option<Role>) -> Option<GroupId> {
+    /// is ignored until its next [observation](Timers::observe). A tick counts as lost after `timeout`.
+    pub fn next_due(&self, timeout: Duration, role_in: impl Fn(GroupId) -> Option<Role>) -> Option<GroupId> {
         let now = self.clock.now();
         let mut table = lock(&self.table);
+        if table.is_saturated() {
+            table.in_flight.retain(|_, lost_at| *lost_at > now);
+        }
+        if table.is_saturated() {
+            return None;
+        }
         while let Some(&(_, group)) = table.alarms.first().filter(|(at, _)| *at <= now) {
             let Some(role) = role_in(group) else {
                 table.set_alarm(group, None);
@@ -137,14 +172,16 @@ impl Timers {
             let timer = table.groups.get_mut(&group).expect("an alarm belongs to a timer");
             let deadline = timer.deadline.expect("an alarm has a deadline");
             let time = match role {
-                Role::Leader { .. } => timer.advance(self.wall_clock(), now),
+                Role::Leader => timer.projected(now).max(self.wall_clock()),
                 // Its own wall clock may be ahead of the leader's.
-                Role::Follower { patience } => timer.advance(Timestamp::default(), now) - patience,
+                Role::Follower => timer.projected(now) - 2 * timeout,
             };
-            let (Role::Leader { retry_after: retry } | Role::Follower { patience: retry }) = role;
             let remaining = deadline.duration_since(time);
             if remaining.is_zero() {
+                let retry = timeout * (1 << timer.unanswered);
+                timer.unanswered = (timer.unanswered + 1).min(DOUBLINGS_MAX);
                 table.set_alarm(group, Some(now + retry));
+                table.in_flight.insert(group, now + timeout);
                 return Some(group);
             }
             table.set_alarm(group, Some(now + remaining.min(SLEEP_MAX)));
@@ -162,7 +199,20 @@ mod tests {
         let at = |seconds: u64| Timestamp::from_millis(seconds * 1_000);
         let mut timer = Timer::default();
         timer.advance(at(5_060), Duration::ZERO);
-        assert_eq!(timer.advance(at(5_100), Duration::from_secs(100)), at(5_159));
-        assert_eq!(timer.advance(at(12_000), Duration::from_secs(7_000)), at(12_000));
+        assert_eq!(timer.projected(Duration::from_secs(100)), at(5_159));
+        assert!(timer.projected(Duration::from_secs(7_000)) < at(12_000));
+    }
+
+    #[test]
+    fn a_flood_of_deadlines_gets_its_ticks_in_turn() {
+        let timers = Timers::new(Arc::new(kontiki_world::RealClock::default()));
+        let past = Timestamp::from_millis(1);
+        for group in (0..1_000).map(GroupId) {
+            timers.observe(group, past, Some(past));
+        }
+        let due = || std::iter::from_fn(|| timers.next_due(SLEEP_MAX, |_| Some(Role::Leader))).count();
+        assert_eq!(due(), TICKS_IN_FLIGHT_MAX);
+        timers.observe(GroupId(0), past, None);
+        assert_eq!(due(), 1);
     }
 }
