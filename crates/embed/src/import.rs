@@ -2,11 +2,11 @@
 //!
 //! An import runs before the node contacts anybody, in three steps:
 //!
-//! 1. The file `imports` records the groups as unfinished. From then on, the node starts only to repeat the import.
+//! 1. The file `imports` records the groups as unfinished. A later start must repeat or undo their import.
 //! 2. Each export becomes its group's checkpoint, and the group's log begins after it, as after a Raft snapshot.
 //! 3. Once all state machines have loaded their checkpoints, `imports` records the groups as finished.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -56,16 +56,19 @@ pub struct Imports {
 
 impl Imports {
     /// Decides which exports must be imported, and verifies them. This writes nothing, so a wrong path leaves no data
-    /// directory behind. The exports are on `source`, or in the operating system's file system.
+    /// directory behind. The exports are on `source`, or in the operating system's file system. `listed` has the groups
+    /// that this start would otherwise bootstrap as empty.
     pub fn prepare(
         disk: &dyn Disk,
         dir: &Path,
         source: Option<&dyn Disk>,
         wanted: &BTreeMap<GroupId, PathBuf>,
+        listed: &BTreeSet<GroupId>,
     ) -> Result<Imports, StartError> {
         let receipts = read_receipts(disk, dir)?;
-        if let Some((group, _)) =
-            receipts.iter().find(|(group, receipt)| !receipt.is_finished && !wanted.contains_key(group))
+        if let Some((group, _)) = receipts
+            .iter()
+            .find(|(group, receipt)| !receipt.is_finished && !wanted.contains_key(group) && listed.contains(group))
         {
             return Err(StartError::UnfinishedImport { dir: dir.to_owned(), group: *group });
         }
@@ -126,6 +129,7 @@ impl Imports {
         has_live_groups: bool,
         now_ms: u64,
     ) -> Result<Vec<GroupId>, StartError> {
+        self.drop_abandoned(common, log, has_live_groups)?;
         let groups: Vec<GroupId> = self.exports.keys().copied().collect();
         if groups.is_empty() {
             return Ok(groups);
@@ -148,6 +152,25 @@ impl Imports {
             return Err(no_space());
         }
         Ok(groups)
+    }
+
+    /// Handles unfinished imports that this start does not repeat. Only a node with other data may go on without them.
+    fn drop_abandoned<M: BatchMachine>(
+        &mut self,
+        common: &Common<M>,
+        log: &Log,
+        has_live_groups: bool,
+    ) -> Result<(), StartError> {
+        let is_abandoned = |group: &GroupId| self.is_unfinished(*group) && !self.exports.contains_key(group);
+        let abandoned: Vec<GroupId> = self.receipts.keys().copied().filter(is_abandoned).collect();
+        if abandoned.is_empty() {
+            return Ok(());
+        }
+        if let Some(group) = abandoned.iter().find(|group| !has_live_groups || log.recovered(**group).is_some()) {
+            return Err(StartError::UnfinishedImport { dir: self.dir.clone(), group: *group });
+        }
+        tracing::warn!(groups = ?abandoned, "discarding an interrupted import that is no longer requested");
+        self.roll_back(common, abandoned.into_iter())
     }
 
     /// With `loads`, this also proves that the state machines accept the checkpoints, while the import can be undone.

@@ -165,8 +165,13 @@ fn open_as<M: BatchMachine>(
 }
 
 fn prepare_imports(plan: &Plan, environment: &Environment) -> Result<Imports, StartError> {
-    let imports =
-        Imports::prepare(&*environment.disk, &environment.dir, environment.export_disk.as_deref(), &plan.imports)?;
+    let imports = Imports::prepare(
+        &*environment.disk,
+        &environment.dir,
+        environment.export_disk.as_deref(),
+        &plan.imports,
+        &plan.groups,
+    )?;
     if imports.has_work() && (plan.founders != [plan.member] || plan.force_new_cluster) {
         return Err(StartError::Settings(format!(
             "Builder::import bootstraps a new single-node cluster: start {} without other members, then start the \

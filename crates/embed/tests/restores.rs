@@ -161,9 +161,19 @@ async fn a_failed_import_beside_live_groups_is_undone() {
     let export = dir.path().join("export");
     start(builder(dir.path(), 2).groups([OTHER])).await.group(OTHER).export(&export).await.unwrap();
     start(builder(dir.path(), 1)).await.group(GROUP).propose(word("live")).await.unwrap();
-    let refuses = |_, step: &str| if step == "load" { Err("wrong format".into()) } else { Ok(()) };
+    let original = dir.path().join("1");
+    let killed = dir.path().join("killed");
+    let copy = killed.join("1");
+    let refuses = move |_, step: &str| {
+        if step != "load" {
+            return Ok(());
+        }
+        crate::copy::copy_over(&original, &copy); // what a kill would leave
+        Err("wrong format".into())
+    };
     let error = try_start(builder(dir.path(), 1).import(OTHER, &export), refuses).await.unwrap_err();
     assert!(matches!(&error, StartError::Unreadable { path, .. } if *path == export), "{error}");
+    assert_eq!(start(builder(&killed, 1)).await.groups(), [GROUP]);
     let node = start(builder(dir.path(), 1).groups([GROUP, OTHER])).await;
     assert_eq!(words(&node.group(GROUP)).await, ["live"]);
     assert!(words(&node.group(OTHER)).await.is_empty());
