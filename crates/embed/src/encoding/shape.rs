@@ -115,7 +115,12 @@ impl Serializer for Walk {
         Ok(self.hash)
     }
 
-    fn serialize_unit_variant(self, _name: &'static str, variant: u32, _variant: &'static str) -> Result<u64, Unfit> {
+    fn serialize_unit_variant(
+        self,
+        _name: &'static str,
+        variant: u32,
+        _variant_name: &'static str,
+    ) -> Result<u64, Unfit> {
         Ok(self.with(variant.into()).hash)
     }
 
@@ -127,7 +132,7 @@ impl Serializer for Walk {
         self,
         _name: &'static str,
         variant: u32,
-        _variant: &'static str,
+        _variant_name: &'static str,
         inner: &T,
     ) -> Result<u64, Unfit> {
         Ok(self.with(variant.into()).with(self.descend(inner)?).hash)
@@ -149,7 +154,7 @@ impl Serializer for Walk {
         self,
         _name: &'static str,
         variant: u32,
-        _variant: &'static str,
+        _variant_name: &'static str,
         _length: usize,
     ) -> Result<Walk, Unfit> {
         Ok(self.with(variant.into()))
@@ -167,7 +172,7 @@ impl Serializer for Walk {
         self,
         _name: &'static str,
         variant: u32,
-        _variant: &'static str,
+        _variant_name: &'static str,
         _length: usize,
     ) -> Result<Walk, Unfit> {
         Ok(self.with(variant.into()))
