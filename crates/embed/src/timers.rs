@@ -115,8 +115,13 @@ impl Timers {
 
     /// A group's state has reached `time`, and its state machine wants to be called at `deadline`.
     pub fn observe(&self, group: GroupId, time: Timestamp, deadline: Option<Timestamp>) {
-        let now = self.clock.now();
+        let needs_timer = deadline.is_some() || time > self.wall_clock();
         let mut table = lock(&self.table);
+        // Most groups have no deadline and follow the wall clock. They stay out of the table, which keeps it fast.
+        if !needs_timer && !table.groups.contains_key(&group) {
+            return;
+        }
+        let now = self.clock.now();
         if table.in_flight.remove(&group).is_some() {
             self.changed.notify_one();
         }
