@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use kontiki_raft::{GroupId, NodeId};
 use kontiki_world::remedy;
 
-use crate::batch::Failure;
 use crate::conflict::Conflict;
+use crate::machine::RestoreError;
 
 /// Byte-level API; new code uses [`typed::CallError`](crate::typed::CallError).
 ///
@@ -141,7 +141,7 @@ pub enum StartError {
         /// The file.
         path: PathBuf,
         /// The state machine's error.
-        source: Failure,
+        source: RestoreError,
     },
     /// A group's state machine cannot be opened.
     #[error("cannot open the state machine of group {}: {source}", group.0)]
@@ -149,7 +149,7 @@ pub enum StartError {
         /// The group.
         group: GroupId,
         /// The state machine's error, or the problem with its data.
-        source: Failure,
+        source: RestoreError,
     },
     /// The log or another file cannot be used.
     #[error("{0}")]

@@ -6,10 +6,9 @@ use std::io::{Read, Write};
 use bytes::Bytes;
 use kontiki_raft::GroupId;
 
-use crate::batch::Failure;
 use crate::panics::catch;
 
-/// Byte-level API; new code uses [`typed::Failure`](crate::typed::Failure).
+/// The same type as [`typed::Failure`](crate::typed::Failure).
 ///
 /// An error in reading or writing a snapshot. Any error converts into this type, so `?` works.
 pub type RestoreError = Box<dyn std::error::Error + Send + Sync>;
@@ -127,7 +126,7 @@ impl Snapshot {
     ///
     /// If `write` fails for a checkpoint, the replica stops. If it fails for the initial state of a group that is being
     /// created, the node stops.
-    pub fn write_later(write: impl FnOnce(&mut dyn Write) -> Result<(), Failure> + Send + 'static) -> Snapshot {
+    pub fn write_later(write: impl FnOnce(&mut dyn Write) -> Result<(), RestoreError> + Send + 'static) -> Snapshot {
         Snapshot(Content::Later(Box::new(write)))
     }
 

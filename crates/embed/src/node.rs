@@ -196,3 +196,8 @@ impl<M: BatchMachine> Node<M> {
         }
     }
 }
+
+// Earlier releases implement `Drop` here, and programs may rely on that. `Process` stops the node with the last clone.
+impl<M: BatchMachine> Drop for Node<M> {
+    fn drop(&mut self) {}
+}
