@@ -111,7 +111,7 @@ pub use time::Timestamp;
 pub use tls::Tls;
 pub use transport::{BadMessage, Inbox, Transport};
 #[cfg(feature = "serde")]
-#[allow(deprecated)]
+#[allow(deprecated, reason = "released programs still use these items")]
 pub use typed_command::{Encoded, TypedCommand};
 
 /// The Raft configuration in [`Holding::members`], and the types that it refers to.

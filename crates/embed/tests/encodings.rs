@@ -34,7 +34,7 @@ enum Order {
 #[derive(Debug, Serialize, Deserialize)]
 enum Movement {
     #[serde(skip)]
-    #[allow(dead_code)]
+    #[allow(dead_code, reason = "it only shifts the numbers of the other variants")]
     Local,
     In(u64),
     Out(u64),

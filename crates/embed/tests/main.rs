@@ -25,5 +25,5 @@ mod split_brain;
 mod sqlite;
 mod support;
 mod threads;
-#[allow(deprecated)]
+#[allow(deprecated, reason = "released programs still use these items")]
 mod typed_command;

@@ -34,7 +34,7 @@ impl<M: BatchMachine> Caller<M> {
             && members.is_learner(learner)
         {
             let known = introductions.until_known(learner, &members.voters);
-            // Without a shorter timeout for this call, the wait ends by itself.
+            // Without a shorter timeout for this call, the wait has its own limit.
             if self.timeout >= self.context.settings.request_timeout {
                 known.await;
             } else if self.context.until(self.deadline(), known).await.is_none() {
