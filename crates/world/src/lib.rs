@@ -53,6 +53,7 @@ compile_error!(
 mod clock;
 #[cfg(unix)]
 mod content;
+mod cores;
 #[doc(hidden)]
 pub mod data_dir;
 mod disk;
@@ -79,6 +80,7 @@ pub use clock::RealClock;
 pub use clock::{Clock, Sleep, before};
 #[cfg(unix)]
 pub use content::directory_content;
+pub use cores::{InvalidCores, configured_cores, cores};
 pub use disk::{Disk, DiskSpace, File, OpenMode, is_full, remedy};
 #[cfg(unix)]
 pub use displacement::DirectoryWatch;
