@@ -207,7 +207,10 @@ impl Log {
         }
         let mut fitting = Fitting { next: first, bytes: 0, bytes_max };
         let cached_first = log.cached_first();
-        let from = log.extents().partition_point(|extent| extent.last() < first);
+        let from = match first < cached_first {
+            true => log.extents().partition_point(|extent| extent.last() < first),
+            false => log.extents().len(),
+        };
         for extent in log.extents().range(from..) {
             let until = extent.last().min(last).min(cached_first.previous());
             if fitting.next > until || !fitting.take(until, extent.entry_size()) {

@@ -1,8 +1,8 @@
 //! Entries that were read and checked, but not requested yet. Messages to a follower that is far behind ask for a few
 //! entries each, one after the other, while a batch may hold thousands.
 
-use std::cell::RefCell;
 use std::collections::VecDeque;
+use std::sync::{Mutex, PoisonError};
 
 use kontiki_raft::planted::planted;
 use kontiki_raft::{GroupId, Index};
@@ -13,7 +13,7 @@ use crate::types::Entry;
 
 /// The last batches of which only a part was needed.
 #[derive(Debug, Default)]
-pub(crate) struct ReadAhead(RefCell<VecDeque<Rest>>);
+pub(crate) struct ReadAhead(Mutex<VecDeque<Rest>>);
 
 /// The last entries of an extent.
 #[derive(Debug)]
@@ -46,7 +46,7 @@ impl ReadAhead {
         first: Index,
         take: impl FnMut(&Entry) -> bool,
     ) -> Option<usize> {
-        let mut kept = self.0.borrow_mut();
+        let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let at = kept.iter().position(|rest| rest.is_of(group, extent))?;
         let rest = &kept[at];
         let skip = first.0.checked_sub(rest.entries[0].index.0)? as usize;
@@ -59,7 +59,7 @@ impl ReadAhead {
 
     /// Keeps entries for later, and removes the oldest ones if there are too many.
     pub(crate) fn keep(&self, rest: Rest) {
-        let mut kept = self.0.borrow_mut();
+        let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         kept.retain(|other| !other.is_of(rest.group, rest.extent));
         kept.push_front(rest);
         while kept.iter().map(|rest| rest.bytes).sum::<usize>() > BYTES_MAX {
@@ -69,7 +69,10 @@ impl ReadAhead {
 
     /// Removes compacted entries.
     pub(crate) fn compacted(&mut self, group: GroupId, last: Index) {
-        self.0.get_mut().retain(|rest| rest.group != group || rest.extent.last() > last);
+        self.0
+            .get_mut()
+            .unwrap_or_else(PoisonError::into_inner)
+            .retain(|rest| rest.group != group || rest.extent.last() > last);
     }
 }
 

@@ -2,8 +2,8 @@
 //! entries, one group after the other, and their entries are in the same batches. With the directory in memory, a group
 //! reads only its own payloads, and not the whole batch.
 
-use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Mutex, PoisonError};
 
 use kontiki_raft::GroupId;
 
@@ -11,7 +11,7 @@ use crate::format::record::{Body, Record};
 
 /// Valid directories.
 #[derive(Debug, Default)]
-pub(crate) struct Recent(RefCell<Directories>);
+pub(crate) struct Recent(Mutex<Directories>);
 
 #[derive(Debug, Default)]
 struct Directories {
@@ -25,7 +25,7 @@ struct Directories {
 impl Recent {
     /// The records about a group's entries in a batch, if its directory is here.
     pub(crate) fn find(&self, sequence: u64, group: GroupId) -> Option<Vec<Record>> {
-        let kept = self.0.borrow();
+        let kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let all = kept.bodies.get(&sequence)?;
         let from = &all[all.partition_point(|body| body.group < group)..];
         Some(from.iter().take_while(|body| body.group == group).cloned().map(Record::Entries).collect())
@@ -33,7 +33,7 @@ impl Recent {
 
     /// Keeps the directory of a batch if it is long.
     pub(crate) fn keep(&self, sequence: u64, records: Vec<Record>) {
-        let kept = &mut *self.0.borrow_mut();
+        let kept = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if records.len() < RECORDS_MIN || kept.bodies.contains_key(&sequence) {
             return;
         }
