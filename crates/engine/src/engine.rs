@@ -3,9 +3,10 @@
 //! Each turn takes the events since the last one (messages, proposals, finished writes, passed time) and passes them to
 //! the groups. Then it hands out work in the order in which it should begin. The next write of the log and the messages
 //! come first, so that the leader's disk and the network work at the same time (dissertation §10.2.1). Meanwhile
-//! committed entries are applied. Checkpoints come last.
+//! committed entries are applied. Checkpoints come last. A busy turn instead applies entries while it [serves](serving)
+//! each group, possibly on several workers.
 //!
-//! The engine has no thread, socket or clock. [`crate::Runtime`] runs it with real ones, and a test can run a whole
+//! The engine needs no thread, socket or clock. [`crate::Runtime`] runs it with real ones, and a test can run a whole
 //! cluster in one thread.
 
 mod early;
@@ -13,11 +14,13 @@ mod elections;
 mod events;
 mod groups;
 mod holdings;
+mod inputs;
 mod leaving;
 pub(crate) mod lifecycle;
 mod lineages;
 mod quiescence;
 mod repair;
+mod serving;
 pub(crate) mod start;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -30,13 +33,14 @@ use kontiki_raft::{Configuration, Decision, GroupId, Input, Node, NodeId};
 use crate::disk::room::Room;
 use crate::disk::scrubbing::Scrubbing;
 use crate::disk::stall::Stall;
-use crate::engine::groups::Groups;
+use crate::engine::groups::{Groups, Slot};
 use crate::engine::lifecycle::Lifecycle;
 use crate::engine::lineages::Lineages;
 use crate::error::EngineError;
 use crate::event::Event;
 use crate::group::{Group, Packed, Release};
 use crate::held::Held;
+use crate::log_access::LogAccess;
 use crate::machine::StateMachine;
 use crate::outbox::Outbox;
 use crate::quiescence::Quiescence;
@@ -45,6 +49,7 @@ use crate::settings::Settings;
 use crate::shared::{Configurations, TurnContext};
 use crate::split_brain::commits_file::CommitsFile;
 use crate::table::GroupSlot;
+use crate::workers::Workers;
 
 /// If a group's oldest entry is more than this many segments back, the group must make a checkpoint.
 const PINNED_SEGMENTS_MAX: u64 = 4;
@@ -74,6 +79,9 @@ pub struct Engine<S: StateMachine> {
     scrubbing: Scrubbing,
     /// Groups with events in this turn, or with remaining work.
     touched: Vec<GroupSlot>,
+    /// The touched groups that have queued inputs.
+    queued: Vec<GroupSlot>,
+    workers: Workers,
     /// Events that the last turn has left.
     backlog: VecDeque<Event<S>>,
     /// Groups that keep the oldest segment of the log, and the tick at which they were found.
@@ -106,7 +114,7 @@ impl<S: StateMachine> Engine<S> {
     pub fn new(id: NodeId, log: Log, settings: Settings, now: Duration) -> Engine<S> {
         let shared = TurnContext {
             id,
-            log,
+            log: LogAccess::Owned(log),
             settings,
             raft: settings.raft.into(),
             now,
@@ -131,6 +139,8 @@ impl<S: StateMachine> Engine<S> {
             lineages: Lineages::default(),
             scrubbing: Scrubbing::new(now),
             touched: Vec::new(),
+            queued: Vec::new(),
+            workers: Workers::default(),
             backlog: VecDeque::new(),
             pinning: VecDeque::new(),
             pinned_segments_max: PINNED_SEGMENTS_MAX,
@@ -246,14 +256,19 @@ impl<S: StateMachine> Engine<S> {
         self.start_elections()?;
         let touched = std::mem::take(&mut self.touched);
         for place in &touched {
-            if let Some(slot) = self.groups.at(*place) {
-                slot.touched = false;
+            let Some(slot) = self.groups.at(*place) else { continue };
+            slot.touched = false;
+            if slot.served.is_none() {
+                self.call_at(*place, Group::flush)?;
             }
-            self.call_at(*place, Group::flush)?;
         }
         self.dispatch(outbox);
         for place in &touched {
-            if self.call_at(*place, Group::apply)? == Some(true) {
+            let has_more = match self.groups.at(*place).and_then(|slot| slot.served.take()) {
+                Some(served) => served.has_more,
+                None => self.call_at(*place, Group::apply)? == Some(true),
+            };
+            if has_more {
                 self.touch(*place);
             }
             let Some(slot) = self.groups.at(*place) else { continue };
@@ -460,9 +475,9 @@ impl<S: StateMachine> Engine<S> {
 
     /// Marks a group, so that the turn continues with it.
     fn touch(&mut self, place: GroupSlot) {
-        if let Some(slot) = self.groups.at(place)
-            && !std::mem::replace(&mut slot.touched, true)
-        {
+        let Some(slot) = self.groups.at(place) else { return };
+        slot.served = None;
+        if !std::mem::replace(&mut slot.touched, true) {
             self.touched.push(place);
         }
     }
@@ -514,9 +529,19 @@ impl<S: StateMachine> Engine<S> {
         place: GroupSlot,
         call: impl FnOnce(&mut Group<S>, &mut TurnContext) -> Result<T, EngineError>,
     ) -> Result<Option<T>, EngineError> {
+        self.call_slot(place, |slot, shared| call(&mut slot.group, shared))
+    }
+
+    /// The same with the group's slot.
+    fn call_slot<T>(
+        &mut self,
+        place: GroupSlot,
+        call: impl FnOnce(&mut Slot<S>, &mut TurnContext) -> Result<T, EngineError>,
+    ) -> Result<Option<T>, EngineError> {
         let Some(slot) = self.groups.at(place) else { return Ok(None) };
+        slot.served = None;
         let caught_up = if self.quiescence.is_some() { slot.catch_up(&mut self.shared, self.ticks) } else { Ok(()) };
-        match caught_up.and_then(|()| call(&mut slot.group, &mut self.shared)) {
+        match caught_up.and_then(|()| call(slot, &mut self.shared)) {
             Ok(done) => Ok(Some(done)),
             Err(error) => {
                 let (id, corruption) = (slot.group.id(), error.corruption().ok_or(error)?);

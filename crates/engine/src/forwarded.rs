@@ -55,7 +55,7 @@ impl Header {
 }
 
 /// Which other processes know bound proposals. For those that have not said so, it has the time of the last question.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Binders(BTreeMap<NodeId, Option<Duration>>);
 
 impl Binders {

@@ -8,6 +8,7 @@
 //! to do. Their entries share one write and one sync of the log, and their messages to a member are sent together. Work
 //! for disks and the network leaves the engine through an [`Outbox`]. So the engine is deterministic, and a test can
 //! run a whole cluster in one thread. [`Runtime`] runs an engine with real threads and sockets; it exists on Unix only.
+//! A busy turn can divide its groups among several threads ([`Engine::use_workers`]).
 //!
 //! If the log or the state of a replica is corrupt, the replica does not vote, acknowledge or answer anything until the
 //! other members have repaired it ([`StateMachine::mended`]). The engine also reads durable data again from time to
@@ -133,6 +134,7 @@ mod forwarded;
 mod group;
 mod held;
 mod holding;
+mod log_access;
 mod machine;
 mod not_taken;
 mod orders;
@@ -147,6 +149,7 @@ mod shared;
 mod split_brain;
 mod table;
 mod transfer;
+mod workers;
 
 pub use disk::scrub_progress::ScrubProgress;
 pub use engine::Engine;
@@ -179,6 +182,7 @@ pub use shared::Configurations;
 pub use split_brain::commits_file::CommitsJob;
 pub use split_brain::{Divergence, HistoryConflict, HistoryGuard};
 pub use transfer::{PartDone, PartJob};
+pub use workers::Workers;
 
 /// Runs the examples in the README as tests.
 #[cfg(doctest)]

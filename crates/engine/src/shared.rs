@@ -11,13 +11,14 @@ use kontiki_transport::Frame;
 use crate::disk::room::Room;
 use crate::disk::stall::Stall;
 use crate::forwarded::{Binders, Header};
+use crate::log_access::LogAccess;
 use crate::settings::Settings;
 use crate::transfer::PartJob;
 
 /// Data that all groups of an engine use during a turn.
 pub(crate) struct TurnContext {
     pub id: NodeId,
-    pub log: Log,
+    pub log: LogAccess,
     pub settings: Settings,
     /// The settings of the Raft cores.
     pub raft: Arc<RaftSettings>,
@@ -50,7 +51,7 @@ pub(crate) struct TurnContext {
 }
 
 /// The configurations that were used last. Most groups have the same members, and need only one copy.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Configurations(VecDeque<Arc<Configuration>>);
 
 impl Configurations {
@@ -71,6 +72,29 @@ impl Configurations {
 }
 
 impl TurnContext {
+    /// A worker's context. Only its writes and its frames are merged back. The other fields change with ticks, snapshot
+    /// transfers and a full disk, which workers do not handle.
+    pub fn for_worker(&self, log: Arc<Log>) -> TurnContext {
+        TurnContext {
+            log: LogAccess::Shared { log, writes: Vec::new() },
+            raft: Arc::clone(&self.raft),
+            outgoing: BTreeMap::new(),
+            parts: Vec::new(),
+            effects: Vec::new(),
+            stall: self.stall.clone(),
+            room: self.room.clone(),
+            transfers: Arc::default(),
+            away: self.away.clone(),
+            binders: self.binders.clone(),
+            configurations: self.configurations.clone(),
+            ..*self
+        }
+    }
+
+    pub fn is_worker(&self) -> bool {
+        matches!(self.log, LogAccess::Shared { .. })
+    }
+
     pub fn election_timeout(&self) -> Duration {
         self.settings.tick * self.raft.election_timeout_ticks
     }

@@ -68,6 +68,18 @@ impl<T> Table<T> {
         }
     }
 
+    /// Takes a value out until [`Table::put_back`]. The group keeps its place.
+    pub fn lend(&mut self, place: GroupSlot) -> Option<T> {
+        let row = &mut self.rows[place.row as usize];
+        row.value.take_if(|_| row.generation == place.generation)
+    }
+
+    pub fn put_back(&mut self, place: GroupSlot, value: T) {
+        let row = &mut self.rows[place.row as usize];
+        assert!(row.generation == place.generation && row.value.is_none(), "a lent group keeps its place");
+        row.value = Some(value);
+    }
+
     /// Adds a group that is not in the table.
     pub fn insert(&mut self, id: GroupId, value: T) -> GroupSlot {
         let row = self.free.pop().unwrap_or_else(|| {

@@ -1,6 +1,6 @@
 //! Sixty-four groups on three engines. The groups of an engine share one log, and one sync for their entries.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 use std::time::Duration;
 
 use crate::support::Cluster;
@@ -58,4 +58,26 @@ fn all_groups_survive_a_crash_of_everyone() {
         let held = cluster.engine(NodeId(1)).unwrap().machine(group).unwrap().content.commands.len();
         assert!(held >= before, "{group}: {before} commands were applied somewhere, {held} are left");
     }
+}
+
+#[test]
+fn worker_threads_share_the_groups_and_their_timing_changes_nothing() {
+    let run = || {
+        let mut cluster = Cluster::new(3, 3, GROUPS, Settings::default());
+        cluster.use_threads(4);
+        cluster.run(Duration::from_secs(4));
+        for round in 0..12 {
+            for group in groups() {
+                cluster.propose(NodeId(1 + round % 3), group);
+            }
+            cluster.run(Duration::from_millis(2));
+        }
+        cluster.run(Duration::from_millis(500));
+        let ledger = |group| cluster.engine(NodeId(1)).unwrap().machine(group).unwrap();
+        let threads: HashSet<_> = groups().flat_map(|group| &ledger(group).threads).collect();
+        assert!((2..=4).contains(&threads.len()), "{threads:?}");
+        assert!(groups().all(|group| ledger(group).content.commands.len() == 12));
+        (cluster.frames, groups().map(|group| ledger(group).content.clone()).collect::<Vec<_>>())
+    };
+    assert_eq!(run(), run());
 }

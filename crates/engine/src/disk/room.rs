@@ -15,7 +15,7 @@ const TRY_AGAIN: Duration = Duration::from_millis(100);
 const LAST_BYTES: u64 = 1 << 20;
 
 /// The space that is left for the log.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Room {
     /// Bytes left, if there is no reserve.
     left: Option<u64>,

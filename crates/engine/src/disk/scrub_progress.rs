@@ -1,5 +1,6 @@
 //! Lets other threads see whether the scrub advances, without waiting for the engine or for the disk.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -20,7 +21,7 @@ pub struct ScrubProgress {
     pub waits_for: &'static str,
 }
 
-/// What the engine's background thread is doing.
+/// What one of the engine's background threads is doing.
 #[derive(Clone, Copy, Debug)]
 #[cfg_attr(not(unix), expect(dead_code, reason = "there are no threads"))]
 pub(crate) enum Activity {
@@ -33,7 +34,9 @@ pub(crate) enum Activity {
 struct State {
     last: Option<Duration>,
     next_start: Duration,
-    activity: Option<Activity>,
+    activities: BTreeMap<usize, Option<Activity>>,
+    /// The background thread that got the last part.
+    thread: usize,
 }
 
 /// A handle that the schedule and the background thread update.
@@ -52,24 +55,30 @@ impl ScrubMonitor {
     }
 
     #[cfg(unix)]
-    pub fn set_activity(&self, now: Duration, activity: Option<Activity>) {
+    pub fn set_thread(&self, thread: usize) {
+        self.lock().thread = thread;
+    }
+
+    #[cfg(unix)]
+    pub fn set_activity(&self, now: Duration, thread: usize, activity: Option<Activity>) {
         let mut state = self.lock();
-        if matches!(state.activity, Some(Activity::Checkpoint | Activity::Snapshot)) {
+        let ended = state.activities.insert(thread, activity).flatten();
+        if thread == state.thread && matches!(ended, Some(Activity::Checkpoint | Activity::Snapshot)) {
             // Jobs run in order, so the scrub could not have started earlier, and has come closer to its turn.
             state.next_start = state.next_start.max(now);
         }
-        state.activity = activity;
     }
 
     pub fn progress(&self) -> ScrubProgress {
         let state = self.lock();
-        let waits_for = match state.activity {
+        let activity = state.activities.get(&state.thread).copied().flatten();
+        let waits_for = match activity {
             Some(Activity::Checkpoint) => "it is waiting for a checkpoint that is still being written to disk",
             Some(Activity::Snapshot) => "it is waiting for a received snapshot that is still being written to disk",
             Some(Activity::Scrub) => "a read from the data directory has not returned",
             None => "the Raft engine has not scheduled its next read",
         };
-        let grace = if matches!(state.activity, Some(Activity::Checkpoint)) { CHECKPOINT_GRACE } else { GRACE };
+        let grace = if matches!(activity, Some(Activity::Checkpoint)) { CHECKPOINT_GRACE } else { GRACE };
         ScrubProgress { last: state.last, deadline: state.next_start + grace, waits_for }
     }
 

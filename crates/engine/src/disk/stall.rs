@@ -22,7 +22,7 @@ const SLOWER: u32 = 3;
 const TIMEOUTS_MAX: u32 = 10;
 
 /// The present write of the log.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Stall {
     since: Option<Duration>,
     /// Since when a quorum of others has an entry of this leader that it has not written itself.

@@ -1,7 +1,5 @@
 //! Passes the events of a turn to their groups.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use kontiki_log::WriteDone;
 use kontiki_raft::{GroupId, Input, NodeId};
@@ -9,23 +7,21 @@ use kontiki_transport::{Frame, Received};
 
 use crate::engine::Engine;
 use crate::engine::early::EarlyMessage;
+use crate::engine::inputs::GroupInput;
 use crate::error::EngineError;
 use crate::event::Event;
 use crate::forwarded::Header;
 use crate::machine::StateMachine;
 use crate::quiescence::PROCESS;
-use crate::repair::respond::RepairRequest;
 use crate::requests::proposals::{Proposals, Sender};
 use crate::split_brain::control_message::ControlMessage;
-use crate::transfer::{PartAck, ReceivedPart};
 
 /// About so many messages of other members are handled in a turn. The next ones wait, so that a turn does not take long.
 const MESSAGES_MAX: usize = 4_096;
 
 impl<S: StateMachine> Engine<S> {
-    /// Handles all events in order. Proposals come last, so that each group's core handles them in one step.
+    /// Handles the events of each group in order. Proposals come last, so that the group's core handles them in one step.
     pub(super) fn take(&mut self, events: Vec<Event<S>>) -> Result<(), EngineError> {
-        let mut proposals: BTreeMap<GroupId, Proposals> = BTreeMap::new();
         let (mut events, mut left) = (events.into_iter(), MESSAGES_MAX);
         if !self.backlog.is_empty() {
             self.backlog.extend(events.by_ref());
@@ -34,34 +30,25 @@ impl<S: StateMachine> Engine<S> {
             && let Some(event) = self.backlog.pop_front().or_else(|| events.next())
         {
             left = left.saturating_sub(event.messages());
-            self.take_event(event, &mut proposals)?;
+            self.take_event(event)?;
         }
         self.backlog.extend(events);
-        for (group, proposals) in proposals {
-            if let Some(repair) = self.repairs.get_mut(&group) {
-                repair.replica.park(&mut self.shared, proposals);
-                continue;
-            }
-            self.with(group, |group, shared| group.propose(shared, proposals, None))?;
-        }
-        Ok(())
+        self.serve_touched()
     }
 
-    fn take_event(&mut self, event: Event<S>, proposals: &mut BTreeMap<GroupId, Proposals>) -> Result<(), EngineError> {
+    fn take_event(&mut self, event: Event<S>) -> Result<(), EngineError> {
+        let is_queued = matches!(
+            event,
+            Event::Propose { .. } | Event::Received(_) | Event::Read(_) | Event::Call { .. } | Event::LogWritten(_)
+        );
+        if !is_queued {
+            self.serve_queued()?;
+        }
         match event {
-            Event::Propose { group, payload } => proposals.entry(group).or_default().push(None, payload),
-            Event::Received(received) => {
-                received.into_iter().try_for_each(|news| self.receive(news, proposals))?;
-            }
-            Event::Read(group) => self.with(group, |group, _| {
-                group.want_read();
-                Ok(())
-            })?,
-            Event::Call { group, id, .. } if self.repairs.contains_key(&group) => self.answer_none(group, id),
-            Event::Call { group, id, body } => self.with(group, |group, shared| {
-                group.call(shared, id, body);
-                Ok(())
-            })?,
+            Event::Propose { group, payload } => self.queue_proposal(group, payload),
+            Event::Received(received) => received.into_iter().try_for_each(|news| self.receive(news))?,
+            Event::Read(group) => self.queue(group, GroupInput::Read)?,
+            Event::Call { group, id, body } => self.queue(group, GroupInput::Call { id, body })?,
             Event::Transfer(group, to) => {
                 self.with(group, |group, shared| group.input(shared, Input::TransferLeadership(to)))?;
             }
@@ -86,21 +73,19 @@ impl<S: StateMachine> Engine<S> {
     fn log_written(&mut self, done: WriteDone) -> Result<(), EngineError> {
         self.shared.stall.end(self.shared.now);
         for (group, ticket) in self.shared.log.finish_write(done) {
-            if self.recorded(group, ticket)? {
-                continue;
-            }
-            if self.repairs.contains_key(&group) {
-                self.persisted(group, ticket)?;
-            } else {
-                self.with(group, |group, shared| group.persisted(shared, ticket))?;
+            if !self.recorded(group, ticket)? {
+                self.queue(group, GroupInput::Persisted(ticket))?;
             }
         }
         Ok(())
     }
 
-    fn receive(&mut self, news: Received, proposals: &mut BTreeMap<GroupId, Proposals>) -> Result<(), EngineError> {
+    fn receive(&mut self, news: Received) -> Result<(), EngineError> {
+        if !matches!(news, Received::Frame { .. }) {
+            self.serve_queued()?;
+        }
         match news {
-            Received::Frame { from, frame } => self.receive_frame(from, frame, proposals),
+            Received::Frame { from, frame } => self.receive_frame(from, frame),
             Received::Suspect(peer) => {
                 self.suspects.insert(peer);
                 self.doubt_lineages(peer);
@@ -121,78 +106,28 @@ impl<S: StateMachine> Engine<S> {
         }
     }
 
-    fn receive_frame(
-        &mut self,
-        from: NodeId,
-        frame: Frame,
-        proposals: &mut BTreeMap<GroupId, Proposals>,
-    ) -> Result<(), EngineError> {
+    fn receive_frame(&mut self, from: NodeId, frame: Frame) -> Result<(), EngineError> {
         if let Frame::Call { group: PROCESS, body, .. } = &frame {
+            self.serve_queued()?;
             if let Some((group, message)) = ControlMessage::decode(from, body) {
                 let held = self.receive_lineage_message(from, group, message);
-                return held.map_or(Ok(()), |frame| self.receive_frame(from, frame, proposals));
+                return held.map_or(Ok(()), |frame| self.receive_frame(from, frame));
             }
             if self.quiescence.is_some() {
                 return self.receive_quiescence_message(from, body);
             }
         }
         if let Frame::Forward { group: PROCESS, payloads } = frame {
-            return self.receive_bound(from, payloads, proposals);
+            return self.receive_bound(from, payloads);
         }
-        if !self.admits(from, &frame) {
-            return Ok(());
-        }
-        if self.repairs.contains_key(&frame.group()) {
-            return self.receive_during_repair(from, frame);
-        }
-        match frame {
-            Frame::Raft { group, message, payloads } => match self.groups.place(group) {
-                Some(place) => self.with_place(place, |group, shared| group.receive(shared, from, message, &payloads)),
-                None => {
-                    self.receive_early(group, EarlyMessage { from, message, payloads });
-                    Ok(())
-                }
-            },
-            Frame::Forward { group, payloads } => {
-                self.receive_forwarded(Sender { member: from, term: None }, group, payloads, proposals)
-            }
-            Frame::Refused { group, reason, payloads } => self.with(group, |group, _| {
-                group.refused(reason, payloads);
-                Ok(())
-            }),
-            Frame::Call { group, id, body } => self.with(group, |group, shared| {
-                group.called(shared, from, id, &body);
-                Ok(())
-            }),
-            Frame::Answer { group, id, body } => self.with(group, |group, _| {
-                group.answered(id, body);
-                Ok(())
-            }),
-            Frame::SnapshotChunk { group, meta, sequence, last, rows } => {
-                let part = ReceivedPart { from, meta: &meta, sequence, last, rows: &rows };
-                self.with(group, |group, shared| group.snapshot_part(shared, &part))
-            }
-            Frame::SnapshotAck { group, position, sequence, accepted } => {
-                let ack = PartAck { position, sequence, accepted };
-                self.with(group, |group, shared| group.snapshot_answer(shared, from, ack))
-            }
-            Frame::Repair { group, first, last, bytes_max, state } => {
-                let request = RepairRequest { first, last, bytes_max, state };
-                self.with(group, |group, shared| group.repair_requested(shared, from, &request))
-            }
-            Frame::Repaired { .. } => Ok(()), // a late response: another member has already helped
-        }
+        self.queue(frame.group(), GroupInput::Frame { from, frame })
     }
 
     /// Handles a frame about [bound proposals](crate::forwarded).
-    fn receive_bound(
-        &mut self,
-        from: NodeId,
-        mut payloads: Vec<Bytes>,
-        proposals: &mut BTreeMap<GroupId, Proposals>,
-    ) -> Result<(), EngineError> {
+    fn receive_bound(&mut self, from: NodeId, mut payloads: Vec<Bytes>) -> Result<(), EngineError> {
         match payloads.first().and_then(|first| Header::decode(first)) {
             Some(Header::Question) => {
+                self.serve_queued()?;
                 self.shared.send(from, Header::Answer.frame(Vec::new()));
                 // An answer is lost if its connection is not open yet, and a group that is quiesced does not ask again.
                 // But such processes all ask each other when they connect, and who asks knows bound proposals.
@@ -201,40 +136,69 @@ impl<S: StateMachine> Engine<S> {
                 }
             }
             Some(Header::Answer) => self.shared.binders.insert(from),
-            // A frame that is not admitted may be delivered later, and would then have lost its term. So that one is empty.
-            Some(Header::Bound(group, term)) if self.admits(from, &Frame::Forward { group, payloads: Vec::new() }) => {
+            Some(Header::Bound(group, term)) => {
                 payloads.remove(0);
-                return self.receive_forwarded(Sender { member: from, term: Some(term) }, group, payloads, proposals);
+                let sender = Sender { member: from, term: Some(term) };
+                return self.queue(group, GroupInput::Bound { sender, payloads });
             }
-            Some(Header::Bound(..)) | None => {}
+            None => {}
         }
         Ok(())
     }
 
-    /// Handles proposals that another member forwards. A leader takes them together with its own proposals of this
-    /// turn; any other member forwards them again.
-    fn receive_forwarded(
-        &mut self,
-        sender: Sender,
-        group: GroupId,
-        mut payloads: Vec<Bytes>,
-        proposals: &mut BTreeMap<GroupId, Proposals>,
-    ) -> Result<(), EngineError> {
-        let from = sender.member;
-        self.with(group, |group, shared| {
-            let before = payloads.len();
-            payloads.retain(|payload| group.accepts(payload));
-            if payloads.len() < before {
-                let dropped = before - payloads.len();
-                tracing::warn!(%from, dropped, "dropped forwarded proposals that this version cannot read");
+    fn queue_proposal(&mut self, id: GroupId, payload: Bytes) {
+        if let Some(place) = self.groups.place(id) {
+            self.touch(place);
+            self.groups.at(place).expect("it has a place").proposals.push(None, payload);
+        } else if let Some(repair) = self.repairs.get_mut(&id) {
+            let mut proposals = Proposals::default();
+            proposals.push(None, payload);
+            repair.replica.park(&mut self.shared, proposals);
+        } else {
+            tracing::debug!(group = id.0, "dropped a proposal for an unknown group");
+        }
+    }
+
+    /// Queues an input for a replica that has a core. For any other replica, handles it at once.
+    fn queue(&mut self, id: GroupId, input: GroupInput) -> Result<(), EngineError> {
+        let Some(place) = self.groups.place(id) else { return self.deliver(id, input) };
+        // The ticks that the group has missed come first. They may find corruption.
+        self.with_place(place, |_, _| Ok(()))?;
+        let Some(slot) = self.groups.unpacked(place) else { return self.deliver(id, input) };
+        if slot.inputs.is_empty() {
+            self.queued.push(place);
+        }
+        slot.inputs.push_back(input);
+        Ok(())
+    }
+
+    /// Handles an input at once, whatever the state of its replica. No earlier input of the group may be queued.
+    pub(super) fn deliver(&mut self, id: GroupId, input: GroupInput) -> Result<(), EngineError> {
+        let is_admitted = match &input {
+            GroupInput::Frame { from, frame } => self.admits(*from, frame),
+            // A frame that is not admitted may be delivered later, and would then have lost its term. So that one is empty.
+            GroupInput::Bound { sender, .. } => {
+                self.admits(sender.member, &Frame::Forward { group: id, payloads: Vec::new() })
             }
-            if group.node().leader() == Some(shared.id) {
-                proposals.entry(group.id()).or_default().extend(sender, payloads);
-                return Ok(());
+            GroupInput::Persisted(_) | GroupInput::Read | GroupInput::Call { .. } => true,
+        };
+        if !is_admitted {
+            return Ok(());
+        }
+        if let Some(place) = self.groups.place(id) {
+            self.touch(place);
+            return self.call_slot(place, |slot, shared| slot.handle(shared, input)).map(|_| ());
+        }
+        let is_in_repair = self.repairs.contains_key(&id);
+        match input {
+            GroupInput::Frame { from, frame } if is_in_repair => self.receive_during_repair(from, frame)?,
+            GroupInput::Persisted(ticket) if is_in_repair => self.persisted(id, ticket)?,
+            GroupInput::Call { id: call, .. } if is_in_repair => self.answer_none(id, call),
+            GroupInput::Frame { from, frame: Frame::Raft { message, payloads, .. } } => {
+                self.receive_early(id, EarlyMessage { from, message, payloads });
             }
-            let mut passed_on = Proposals::default();
-            passed_on.extend(sender, payloads);
-            group.propose(shared, passed_on, Some(from))
-        })
+            _ => tracing::debug!(group = id.0, "dropped input for a group that does not run here"),
+        }
+        Ok(())
     }
 }

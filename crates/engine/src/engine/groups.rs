@@ -6,11 +6,13 @@ use std::sync::Arc;
 
 use kontiki_raft::{Configuration, GroupId, Node};
 
+use crate::engine::inputs::GroupInput;
 use crate::error::EngineError;
 use crate::group::{Group, Packed};
 use crate::held::Held;
 use crate::machine::StateMachine;
 use crate::quiescence::{Rest, Round};
+use crate::requests::proposals::Proposals;
 use crate::shared::TurnContext;
 use crate::table::{GroupSlot, Table};
 
@@ -25,11 +27,29 @@ pub(crate) struct Slot<S: StateMachine> {
     /// True if it is in the list of those that may be packed.
     idle: bool,
     pub rest: Rest,
+    /// The inputs and proposals that this turn has not passed to the group yet. Both are empty between turns.
+    pub inputs: VecDeque<GroupInput>,
+    pub proposals: Proposals,
+    /// Set if this turn has flushed the group and applied its entries, and nothing has happened in it since.
+    pub served: Option<Served>,
+}
+
+pub(crate) struct Served {
+    /// The result of [`Group::apply`].
+    pub has_more: bool,
 }
 
 impl<S: StateMachine> Slot<S> {
     fn new(group: Group<S>) -> Box<Slot<S>> {
-        Box::new(Slot { group, touched: false, idle: false, rest: Rest::default() })
+        Box::new(Slot {
+            group,
+            touched: false,
+            idle: false,
+            rest: Rest::default(),
+            inputs: VecDeque::new(),
+            proposals: Proposals::default(),
+            served: None,
+        })
     }
 
     /// While many groups are awake, they do not get every tick. A lease would then last too long, so a group that has one
@@ -97,9 +117,24 @@ impl<S: StateMachine> Groups<S> {
         self.table.insert(id, Form::Unpacked(slot))
     }
 
-    pub fn remove(&mut self, id: GroupId) -> Option<Group<S>> {
+    /// Removes a group. The proposals of this turn wait for its next core.
+    pub fn remove(&mut self, shared: &mut TurnContext, id: GroupId) -> Option<Group<S>> {
         self.round.remove(self.place(id)?);
-        self.table.remove(id).map(|form| form.unpack().group)
+        let Slot { mut group, proposals, inputs, .. } = *self.table.remove(id)?.unpack();
+        debug_assert!(inputs.is_empty(), "queued inputs are handled before anything else happens to their group");
+        if !proposals.is_empty() {
+            group.replica_mut().park(shared, proposals);
+        }
+        Some(group)
+    }
+
+    /// Takes a group out for a worker.
+    pub fn lend(&mut self, place: GroupSlot) -> Box<Slot<S>> {
+        self.table.lend(place).expect("a group is lent to one worker").unpack()
+    }
+
+    pub fn put_back(&mut self, place: GroupSlot, slot: Box<Slot<S>>) {
+        self.table.put_back(place, Form::Unpacked(slot));
     }
 
     /// The group at this place. If it was packed, it is packed again later, unless it wakes.

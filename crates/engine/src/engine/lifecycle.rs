@@ -323,7 +323,7 @@ impl<S: StateMachine> Engine<S> {
             return Ok(());
         }
         self.lifecycle.postponed.remove(&id);
-        let replica = match (self.groups.remove(id), self.repairs.remove(&id)) {
+        let replica = match (self.groups.remove(&mut self.shared, id), self.repairs.remove(&id)) {
             (Some(mut group), _) => {
                 self.forget_reliance(&mut group);
                 group.retire(&mut self.shared)?.replica

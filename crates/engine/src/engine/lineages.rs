@@ -10,15 +10,20 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_log::Log;
 use kontiki_raft::planted::planted;
-use kontiki_raft::{Body, Configuration, Exclusion, GroupId, Incarnation, Index, Message, Node, NodeId, RoleKind};
+use kontiki_raft::{
+    Body, Configuration, Exclusion, GroupId, Incarnation, Index, LogPosition, Message, Node, NodeId, RoleKind,
+};
 use kontiki_transport::Frame;
 use kontiki_world::Disk;
 
 use crate::bug;
 use crate::engine::Engine;
+use crate::engine::inputs::GroupInput;
+use crate::group::Group;
+use crate::log_access::LogAccess;
 use crate::machine::StateMachine;
+use crate::shared::TurnContext;
 use crate::split_brain::commits_file::CommitsFile;
 use crate::split_brain::control_message::ControlMessage;
 use crate::split_brain::fork::{self, Sample};
@@ -46,6 +51,57 @@ pub(super) struct Lineages {
     /// The conflicts that were last reported to the state machines.
     reported: BTreeMap<GroupId, HistoryConflict>,
     reviewed: Duration,
+}
+
+impl Lineages {
+    fn noted_commit(&self, group: GroupId) -> Option<LogPosition> {
+        self.commits.as_ref()?.committed(group)
+    }
+
+    pub fn admission(&self, group: GroupId) -> Admission {
+        let mut records = self.records.range((group, NodeId(0))..=(group, NodeId(u64::MAX)));
+        Admission {
+            is_in_doubt: records.next().is_some() || self.forked.contains_key(&group),
+            noted_commit: self.noted_commit(group),
+        }
+    }
+}
+
+/// What a worker needs to admit a group's frames without the engine.
+#[derive(Clone, Copy)]
+pub(super) struct Admission {
+    /// The engine has a record about the lineage of one of the group's members.
+    is_in_doubt: bool,
+    noted_commit: Option<LogPosition>,
+}
+
+impl Admission {
+    /// True if the input concerns only this group, and [`Engine::admits`] would pass it without recording anything.
+    pub fn is_routine<S: StateMachine>(self, group: &Group<S>, shared: &TurnContext, input: &GroupInput) -> bool {
+        let (from, frame) = match input {
+            GroupInput::Frame { from, frame } => (*from, frame),
+            GroupInput::Bound { .. } => return !self.is_in_doubt,
+            GroupInput::Persisted(_) | GroupInput::Read | GroupInput::Call { .. } => return true,
+        };
+        match frame {
+            _ if self.is_in_doubt => return false,
+            Frame::SnapshotChunk { .. } | Frame::SnapshotAck { .. } | Frame::Repair { .. } | Frame::Repaired { .. } => {
+                return false;
+            }
+            Frame::Raft { .. }
+            | Frame::Forward { .. }
+            | Frame::Refused { .. }
+            | Frame::Call { .. }
+            | Frame::Answer { .. } => {}
+        }
+        let own = Own::of(group, self.noted_commit);
+        if own.guard == HistoryGuard::Off {
+            return true;
+        }
+        !own.is_unproven_removal(shared.id, from, frame)
+            && matches!(own.decide(shared.id, from, frame, None), Decision::Pass)
+            && own.fork(&shared.log, from, frame).is_none()
+    }
 }
 
 /// What a replica knows about another one.
@@ -94,7 +150,17 @@ enum Decision {
     AskAndPass,
 }
 
-impl Own<'_> {
+impl<'a> Own<'a> {
+    fn of<S: StateMachine>(group: &'a Group<S>, noted_commit: Option<LogPosition>) -> Own<'a> {
+        Own {
+            guard: group.machine().history_guard(),
+            disk: group.incarnation(),
+            members: group.members(),
+            node: Some(group.node()),
+            committed: group.known_committed(noted_commit),
+        }
+    }
+
     fn lineage(&self, id: NodeId) -> Option<Lineage> {
         let HistoryGuard::Full { origin } = self.guard else { return None };
         (!planted(bug::SECOND_FOUNDING_HEARD)).then(|| Lineage::new(id, self.disk, origin, self.members))
@@ -130,7 +196,7 @@ impl Own<'_> {
     }
 
     /// The index at which a frame from a member of the same bootstrap contradicts this replica.
-    fn fork(&self, log: &Log, from: NodeId, frame: &Frame) -> Option<Index> {
+    fn fork(&self, log: &LogAccess, from: NodeId, frame: &Frame) -> Option<Index> {
         let (Some(node), Frame::Raft { group, message, payloads }) = (self.node, frame) else { return None };
         let by_payload = || fork::differing_command(log, *group, node, message, payloads);
         fork::contradiction(node, self.committed, from, message)
@@ -220,13 +286,7 @@ fn standing(node: &Node, message: &Message) -> Standing {
 macro_rules! own {
     ($engine:ident, $group:expr) => {
         match $engine.groups.get_mut($group) {
-            Some(group) => Some(Own {
-                guard: group.machine().history_guard(),
-                disk: group.incarnation(),
-                members: group.members(),
-                node: Some(group.node()),
-                committed: group.known_committed($engine.lineages.commits.as_ref()),
-            }),
+            Some(group) => Some(Own::of(group, $engine.lineages.noted_commit($group))),
             None => $engine.repairs.get(&$group).map(|repair| Own {
                 guard: repair.replica.machine.history_guard(),
                 disk: repair.replica.origin.incarnation,

@@ -119,10 +119,14 @@ impl<S: StateMachine> Engine<S> {
 
     /// Ends a turn for a group in which something has happened.
     pub(super) fn settle(&mut self, place: GroupSlot) {
-        if self.quiescence.is_some() && !self.rest_if_possible(place) {
-            self.await_election_if(place, |group| group.seeks_leader() && group.knows_no_candidate());
-            self.wake(place);
+        if self.quiescence.is_none() || self.rest_if_possible(place) {
+            return;
         }
+        if self.groups.unpacked(place).is_some_and(|slot| slot.group.only_serves_requests()) {
+            return self.groups.round.wake_for_request(place, self.shared.raft.heartbeat_interval_ticks);
+        }
+        self.await_election_if(place, |group| group.seeks_leader() && group.knows_no_candidate());
+        self.wake(place);
     }
 
     /// While many groups are awake or starting, their elections wait in a queue.

@@ -44,7 +44,7 @@ impl<S: StateMachine> Engine<S> {
     }
 
     fn take_core(&mut self, id: GroupId, corruption: Option<Corruption>) -> Result<(), EngineError> {
-        let Some(mut group) = self.groups.remove(id) else { return Ok(()) };
+        let Some(mut group) = self.groups.remove(&mut self.shared, id) else { return Ok(()) };
         self.forget_reliance(&mut group);
         let children = group.machine_mut().split_off();
         let first_members = group.first_members().clone();

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use kontiki_raft::{Incarnation, Index, Input, NodeId, PaceKind};
+use kontiki_raft::{Incarnation, Index, Input, LogPosition, NodeId, PaceKind};
 
 use crate::error::EngineError;
 use crate::group::Group;
@@ -30,10 +30,14 @@ impl<S: StateMachine> Group<S> {
         Group { seals: Seals { found, recovered: self.node.last_index(), ..self.seals }, ..self }
     }
 
-    /// The last entry that is known to be committed, by the core, by a seal or by the file.
-    pub fn known_committed(&self, file: Option<&CommitsFile>) -> Index {
-        let noted = file.and_then(|file| file.committed(self.replica.id, &self.node));
-        self.node.commit_index().max(self.seals.found.previous()).max(noted.unwrap_or_default())
+    /// The last entry that is known to be committed, by the core, by a seal or by the position in the commits file.
+    pub fn known_committed(&self, noted: Option<LogPosition>) -> Index {
+        let known = self.node.commit_index().max(self.seals.found.previous());
+        let Some(noted) = noted else { return known };
+        // The crash may have truncated the log. The remaining entries of the same term came from the same leader (Log
+        // Matching).
+        let index = noted.index.min(self.node.last_index());
+        if self.node.term_at(index) == Some(noted.term) { known.max(index) } else { known }
     }
 
     pub fn note_applied(&self, file: &mut CommitsFile) {

@@ -142,6 +142,13 @@ impl<S: StateMachine> Group<S> {
             || self.lag.is_unfit()
     }
 
+    /// True if this replica has a working leader with which it has agreed to quiesce, and the state machine needs no tick.
+    pub fn only_serves_requests(&self) -> bool {
+        matches!(self.reliance, Reliance::Given { .. } | Reliance::Taken { .. })
+            && !self.node.suspects_leader()
+            && self.replica.machine.may_sleep()
+    }
+
     /// True if clients have used this replica lately, so that they will probably do so again.
     pub fn is_in_use(&self) -> bool {
         self.in_use

@@ -130,6 +130,9 @@ impl<S: StateMachine> Group<S> {
     /// checkpoint. It also waits while this process sends many others: a member that has lost its disk needs one of each
     /// group, and together they would fill the memory.
     pub(super) fn send_wanted(&mut self, shared: &mut TurnContext) -> Result<(), EngineError> {
+        if shared.is_worker() {
+            return Ok(()); // the limit is for the whole process, so the next tick begins the transfer
+        }
         for wanted in std::mem::take(&mut self.wanted) {
             if self.replica.machine.checkpointed().position.index < wanted.at_least {
                 self.checkpoint_now = true;

@@ -10,11 +10,15 @@ use crate::table::GroupSlot;
 /// Maximum number of groups per queue that receive a tick at the same time. If more groups are awake, they take turns,
 /// so their timeouts are longer under high load.
 const TICKING_MAX: usize = 2_000;
+/// If more groups are awake, those that have just woken for a request wait for their first tick.
+const PROMPT_MAX: usize = 64;
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Flags {
     awake: bool,
     queued: bool,
+    /// The number of ticks that the group may still skip.
+    spared: u8,
 }
 
 /// The groups that need ticks.
@@ -44,12 +48,21 @@ impl Round {
         if self.flags.len() <= place.row() {
             self.flags.resize(place.row() + 1, Flags::default());
         }
-        let before = std::mem::replace(&mut self.flags[place.row()], Flags { awake: true, queued: true });
+        let before = std::mem::replace(&mut self.flags[place.row()], Flags { awake: true, queued: true, spared: 0 });
         if !before.queued {
             let is_preferred = is_candidate && self.candidates.len() < TICKING_MAX;
             if is_preferred { &mut self.candidates } else { &mut self.others }.push_back(place);
         }
         self.awake += usize::from(!before.awake);
+    }
+
+    /// A group has a request in progress. Usually it quiesces again before any timer matters, so while many groups
+    /// are awake, it skips its first ticks. A group that stays awake skips no further ones.
+    pub fn wake_for_request(&mut self, place: GroupSlot, spared_ticks: u32) {
+        if !self.flags.get(place.row()).is_some_and(|flags| flags.awake && flags.queued) {
+            self.wake(place, false);
+            self.flags[place.row()].spared = u8::try_from(spared_ticks).unwrap_or(u8::MAX);
+        }
     }
 
     /// A group needs no more ticks.
@@ -73,13 +86,20 @@ impl Round {
         let mut due = Vec::new();
         for queue in [&mut self.candidates, &mut self.others] {
             let end = due.len() + TICKING_MAX;
+            let mut spared = Vec::new();
             while due.len() < end
                 && let Some(place) = queue.pop_front()
             {
                 let flags = &mut self.flags[place.row()];
+                if flags.awake && flags.spared > 0 && self.awake > PROMPT_MAX {
+                    flags.spared -= 1;
+                    spared.push(place);
+                    continue;
+                }
                 flags.queued = false;
                 due.extend(flags.awake.then_some(place));
             }
+            queue.extend(spared);
             if queue.is_empty() {
                 queue.shrink_to(TICKING_MAX);
             }
@@ -114,6 +134,20 @@ mod tests {
         round.wake(places[1], true);
         assert_eq!((round.awake(), round.take_due()), (2, vec![places[1], places[2]]), "the candidate comes first");
         assert!(round.is_awake(places[2]) && round.take_due().is_empty());
+    }
+
+    #[test]
+    fn among_many_groups_a_request_delays_only_the_first_ticks() {
+        let mut round = Round::default();
+        let places = places(PROMPT_MAX + 1);
+        let mut tick = |requested: &[GroupSlot]| {
+            requested.iter().for_each(|place| round.wake_for_request(*place, 2));
+            let due = round.take_due();
+            due.iter().for_each(|place| round.wake(*place, false));
+            due.len()
+        };
+        assert_eq!(tick(&places[..1]), 1);
+        assert_eq!([(); 4].map(|()| tick(&places)), [1, 1, places.len(), places.len()]);
     }
 
     #[test]

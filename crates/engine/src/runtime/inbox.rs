@@ -163,7 +163,13 @@ impl<S: StateMachine> State<S> {
             return None;
         }
         self.turning = true;
-        Some(std::mem::take(&mut self.events))
+        Some(self.take_events())
+    }
+
+    /// The next turn probably has as many events, and growing their list under the lock would delay every sender.
+    fn take_events(&mut self) -> Vec<Event<S>> {
+        let capacity = self.events.len();
+        std::mem::replace(&mut self.events, Vec::with_capacity(capacity))
     }
 }
 
@@ -340,7 +346,7 @@ impl<S: StateMachine> Inbox<S> {
                 drop(guard);
                 return self.give_back(state);
             }
-            events = std::mem::take(&mut state.events);
+            events = state.take_events();
         }
     }
 

@@ -1,6 +1,7 @@
 //! Runs an engine with real threads: one for the engine, if no other thread runs it (see [`Inbox`]); one that writes
 //! the log; and one for everything that no client waits for: checkpoints, received snapshots, and the search for
-//! corruption.
+//! corruption. An engine with several [workers](crate::Workers) also gets a thread that sends frames, and may have
+//! several for checkpoints.
 
 use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
@@ -10,13 +11,14 @@ use kontiki_raft::{GroupId, NodeId};
 use kontiki_transport::{Frame, Transport};
 use kontiki_world::{Clock, lower_thread_priority};
 
-use crate::disk::scrub_progress::Activity;
+use crate::disk::scrub_progress::{Activity, ScrubMonitor};
 use crate::engine::Engine;
 use crate::error::EngineError;
 use crate::event::Event;
 use crate::machine::{CheckpointJob, StateMachine};
 use crate::outbox::{Outbox, Scrub};
 use crate::runtime::inbox::{Driver, Inbox};
+use crate::runtime::sender::{SendFrames, offload};
 use crate::runtime::timings::Timings;
 use crate::split_brain::commits_file::CommitsJob;
 use crate::transfer::PartJob;
@@ -61,13 +63,25 @@ impl<S: StateMachine> Runtime<S> {
             inbox.scrub.get_or_init(|| monitor.clone());
         }
         let (writes, write_jobs) = mpsc::channel::<LogJob>();
-        let (background, background_jobs) = mpsc::channel::<Background<S>>();
         let mut threads = Vec::with_capacity(3);
         let (events, watch, times) = (inbox.clone(), clock.clone(), timings.clone());
         threads.push(spawn("log", move || write_log(write_jobs, &events, &*watch, &times))?);
-        let (events, watch, times) = (inbox.clone(), clock.clone(), timings.clone());
-        threads.push(spawn("checkpoint", move || work_in_background(background_jobs, &events, &*watch, &times))?);
-        let outbox = Threads { send: Box::new(send), writes, background };
+        let mut background = Vec::new();
+        for number in 0..engine.workers().checkpoint_threads() {
+            let (queue, jobs) = mpsc::channel::<Background<S>>();
+            let inbox = Arc::clone(&inbox);
+            let clock = Arc::clone(&clock);
+            let timings = Arc::clone(&timings);
+            threads.push(spawn("checkpoint", move || work_in_background(number, jobs, &inbox, &*clock, &timings))?);
+            background.push(queue);
+        }
+        let mut send: SendFrames = Box::new(send);
+        if engine.workers().count() > 1 {
+            let (offloaded, body) = offload(send);
+            threads.push(spawn("send", body)?);
+            send = offloaded;
+        }
+        let outbox = Threads { send, writes, background, scrub: inbox.scrub.get().cloned() };
         inbox.install(Driver::new(engine, Box::new(outbox), clock, timings, Box::new(failed)));
         let turning = inbox.clone();
         threads.push(spawn("engine", move || turning.run())?);
@@ -120,8 +134,9 @@ fn write_log<S: StateMachine>(jobs: mpsc::Receiver<LogJob>, inbox: &Inbox<S>, cl
     }
 }
 
-/// The thread for work that no client waits for.
+/// A thread for work that no client waits for.
 fn work_in_background<S: StateMachine>(
+    number: usize,
     jobs: mpsc::Receiver<Background<S>>,
     inbox: &Inbox<S>,
     clock: &dyn Clock,
@@ -131,7 +146,7 @@ fn work_in_background<S: StateMachine>(
     lower_thread_priority();
     let report = |activity: Option<Activity>| {
         if let Some(monitor) = inbox.scrub.get() {
-            monitor.set_activity(clock.now(), activity);
+            monitor.set_activity(clock.now(), number, activity);
         }
     };
     for job in jobs {
@@ -174,9 +189,17 @@ enum Background<S: StateMachine> {
 
 /// Passes the engine's work to threads and sockets.
 struct Threads<S: StateMachine> {
-    send: Box<dyn FnMut(NodeId, Vec<Frame>) + Send>,
+    send: SendFrames,
     writes: mpsc::Sender<LogJob>,
-    background: mpsc::Sender<Background<S>>,
+    background: Vec<mpsc::Sender<Background<S>>>,
+    scrub: Option<ScrubMonitor>,
+}
+
+impl<S: StateMachine> Threads<S> {
+    /// A group always uses the same background thread, so its jobs run in order.
+    fn thread_of(&self, group: GroupId) -> usize {
+        (group.0 % self.background.len() as u64) as usize
+    }
 }
 
 impl<S: StateMachine> Outbox<S> for Threads<S> {
@@ -194,15 +217,22 @@ impl<S: StateMachine> Outbox<S> for Threads<S> {
     }
 
     fn receive(&mut self, group: GroupId, job: PartJob) {
-        let _ = self.background.send(Background::Part(group, job));
+        let _ = self.background[self.thread_of(group)].send(Background::Part(group, job));
     }
 
     fn checkpoint(&mut self, group: GroupId, job: CheckpointJob<S::CheckpointDone>) {
-        let _ = self.background.send(Background::Checkpoint(group, job));
+        let _ = self.background[self.thread_of(group)].send(Background::Checkpoint(group, job));
     }
 
     fn scrub(&mut self, job: Scrub) {
-        let _ = self.background.send(Background::Scrub(job));
+        let thread = match &job {
+            Scrub::Log(_) => 0,
+            Scrub::State(group, _) => self.thread_of(*group),
+        };
+        if let Some(monitor) = &self.scrub {
+            monitor.set_thread(thread);
+        }
+        let _ = self.background[thread].send(Background::Scrub(job));
     }
 
     fn note_commits(&mut self, job: CommitsJob) {

@@ -6,13 +6,13 @@
 //! A committed entry stays committed, so the file is correct however old it is, and it is never synced. A corrupt file
 //! is ignored. The file has room for the most recently active groups; the other groups rely on checkpoints and seals.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::{Buf, BufMut};
-use kontiki_raft::{GroupId, Index, LogPosition, Node, Term};
+use kontiki_raft::{GroupId, Index, LogPosition, Term};
 use kontiki_world::data_dir::read_file;
 use kontiki_world::{Disk, File, OpenMode};
 
@@ -20,6 +20,7 @@ const NAME: &str = "commits";
 const MAGIC: &[u8; 8] = b"commits1";
 /// The number of groups that fit into a 4 KiB block.
 const GROUPS_MAX: usize = 170;
+const NEWCOMERS_MAX: usize = 2 * GROUPS_MAX;
 const GROUP_BYTES: usize = 24;
 
 type Positions = BTreeMap<GroupId, LogPosition>;
@@ -35,6 +36,9 @@ pub(crate) struct CommitsFile {
     /// Shared with the job that writes the file.
     target: Arc<Target>,
     positions: Positions,
+    /// The latest notes of groups that found the file full. With thousands of active groups, most notes would be
+    /// replaced before the next write, so they wait here until then.
+    newcomers: VecDeque<(GroupId, LogPosition)>,
     /// The contents at startup, for groups that have not yet applied their logs up to that position again.
     found: Positions,
     has_news: bool,
@@ -64,29 +68,52 @@ impl CommitsFile {
         let path = dir.join(NAME);
         let found = read_file(&*disk, &path, 4096).ok().and_then(|bytes| decode(&bytes)).unwrap_or_default();
         let target = Arc::new(Target { disk, path, file: OnceLock::new() });
-        CommitsFile { target, positions: found.clone(), found, has_news: false, next_write: Duration::ZERO }
+        CommitsFile {
+            target,
+            positions: found.clone(),
+            newcomers: VecDeque::new(),
+            found,
+            has_news: false,
+            next_write: Duration::ZERO,
+        }
     }
 
-    /// The last entry in a replica's log that was committed before this process started, as far as the file shows.
-    pub fn committed(&self, group: GroupId, node: &Node) -> Option<Index> {
-        let found = self.found.get(&group)?;
-        // The crash may have truncated the log. The remaining entries of the same term came from the same leader (Log
-        // Matching).
-        let index = found.index.min(node.last_index());
-        (node.term_at(index) == Some(found.term)).then_some(index)
+    /// The last entry of a group that was committed before this process started, as far as the file shows.
+    pub fn committed(&self, group: GroupId) -> Option<LogPosition> {
+        self.found.get(&group).copied()
     }
 
     /// A replica has applied its log up to this entry.
     pub fn note(&mut self, group: GroupId, applied: LogPosition) {
-        if self.found.get(&group).is_some_and(|found| applied.index < found.index && applied.term <= found.term) {
+        if let Some(found) = self.found.get(&group) {
+            if applied.index < found.index && applied.term <= found.term {
+                return;
+            }
+            self.found.remove(&group);
+        }
+        if let Some(position) = self.positions.get_mut(&group) {
+            self.has_news |= std::mem::replace(position, applied) != applied;
             return;
         }
-        self.found.remove(&group);
-        self.has_news |= self.positions.insert(group, applied) != Some(applied);
-        if self.positions.len() > GROUPS_MAX {
-            let others = self.positions.range(group..).skip(1).chain(&self.positions);
-            let next = others.map(|(id, _)| *id).next().expect("the map is full");
-            self.positions.remove(&next);
+        self.has_news = true;
+        if self.positions.len() < GROUPS_MAX {
+            self.positions.insert(group, applied);
+            return;
+        }
+        if self.newcomers.len() == NEWCOMERS_MAX {
+            self.newcomers.pop_front();
+        }
+        self.newcomers.push_back((group, applied));
+    }
+
+    /// Lets each newcomer replace the group with the next ID.
+    fn admit_newcomers(&mut self) {
+        for (group, applied) in self.newcomers.drain(..) {
+            if self.positions.insert(group, applied).is_none() {
+                let others = self.positions.range(group..).skip(1).chain(&self.positions);
+                let next = others.map(|(id, _)| *id).next().expect("the map is full");
+                self.positions.remove(&next);
+            }
         }
     }
 
@@ -100,6 +127,7 @@ impl CommitsFile {
             return None;
         }
         (self.has_news, self.next_write) = (false, now + pause);
+        self.admit_newcomers();
         Some(CommitsJob { target: Arc::clone(&self.target), bytes: encode(&self.positions) })
     }
 }

@@ -6,13 +6,13 @@
 //! the log that precedes the entries it sends.
 
 use bytes::Bytes;
-use kontiki_log::Log;
 use kontiki_raft::{
     AppendEntries, Body, Entries, GroupId, Incarnation, Index, LogPosition, Message, Node, NodeId, RoleKind,
     SnapshotMeta,
 };
 
 use crate::entry::is_command;
+use crate::log_access::LogAccess;
 
 /// Number of entries that are searched for a command. Every election and membership change leaves an entry that is not
 /// a command.
@@ -29,7 +29,7 @@ pub(crate) struct Sample {
 
 impl Sample {
     /// A sample with the last command up to `until`.
-    pub fn of(log: &Log, group: GroupId, node: &Node, disk: Incarnation, until: Index) -> Sample {
+    pub fn of(log: &LogAccess, group: GroupId, node: &Node, disk: Incarnation, until: Index) -> Sample {
         let candidates = (until.0.saturating_sub(SEARCH_MAX) + 1..=until.0).rev();
         let command = candidates.map(Index).find_map(|index| command_at(log, group, index));
         Sample { disk, last: node.last_position(), command }
@@ -42,7 +42,7 @@ impl Sample {
     }
 
     /// The index at which the sender's log cannot belong to the same lineage as this replica's log.
-    pub fn contradiction(&self, log: &Log, group: GroupId, node: &Node) -> Option<Index> {
+    pub fn contradiction(&self, log: &LogAccess, group: GroupId, node: &Node) -> Option<Index> {
         // Every entry of a term comes from its leader, which never removes one (Leader Append-Only).
         if node.role() == RoleKind::Leader && self.last.term == node.term() && self.last.index > node.last_index() {
             return Some(node.last_index().next());
@@ -55,7 +55,7 @@ impl Sample {
 }
 
 /// `None` if the entry is not a command or cannot be read. Read errors are reported by the code that needs the entry.
-fn command_at(log: &Log, group: GroupId, index: Index) -> Option<(LogPosition, u32)> {
+fn command_at(log: &LogAccess, group: GroupId, index: Index) -> Option<(LogPosition, u32)> {
     let entry = log.entries(group, index, index, 0).ok()?.pop()?;
     let position = LogPosition { term: entry.term, index };
     is_command(&entry.payload).then(|| (position, crc32c::crc32c(&entry.payload)))
@@ -88,7 +88,7 @@ pub(crate) fn contradiction(node: &Node, committed: Index, from: NodeId, message
 /// The index of a command that a leader sends, and that this replica has with the same term and another payload (Log
 /// Matching). One is enough, because no two commands after a fork are equal.
 pub(crate) fn differing_command(
-    log: &Log,
+    log: &LogAccess,
     group: GroupId,
     node: &Node,
     message: &Message,

@@ -1,7 +1,7 @@
 //! A small replicated state machine for tests. It keeps every applied command in order, and saves them to a simulated
 //! disk as a real one would: with a new file, a sync and a rename.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -39,6 +39,8 @@ pub struct Ledger {
     /// Last applied index at the time of each answered read.
     pub reads_done: Vec<u64>,
     pub refused: u64,
+    /// The threads that have applied entries.
+    pub threads: HashSet<std::thread::ThreadId>,
     /// Results of changes of membership, by id.
     pub changes: BTreeMap<u64, ChangeOutcome>,
     pub excluded: Option<Exclusion>,
@@ -140,6 +142,7 @@ impl Ledger {
             batches: BTreeMap::new(),
             reads_done: Vec::new(),
             refused: 0,
+            threads: HashSet::new(),
             changes: BTreeMap::new(),
             excluded: None,
             own: None,
@@ -172,6 +175,7 @@ impl StateMachine for Ledger {
     }
 
     fn apply(&mut self, entries: Vec<Committed>) -> Result<(), MachineError> {
+        self.threads.insert(std::thread::current().id());
         for entry in entries {
             assert_eq!(entry.index, self.content.meta.position.index.next(), "applied in order, without a gap");
             self.content.meta.position = LogPosition { term: entry.term, index: entry.index };

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use kontiki_engine::{COMMAND, CheckpointJob, Engine, Event, GroupStart, Outbox, PartJob, Scrub, Settings};
+use kontiki_engine::{COMMAND, CheckpointJob, Engine, Event, GroupStart, Outbox, PartJob, Scrub, Settings, Workers};
 use kontiki_log::{Identity, Log, Options as LogOptions, ReserveJob, WriteJob};
 use kontiki_raft::{Configuration, GroupId, Incarnation, Index, MemberChange, NodeId, RoleKind};
 use kontiki_transport::{Frame, Received, decode, encode};
@@ -218,6 +218,13 @@ impl Cluster {
         }
     }
 
+    /// Gives the running members real threads as workers.
+    pub fn use_threads(&mut self, count: usize) {
+        for engine in self.members.values_mut().filter_map(|member| member.engine.as_mut()) {
+            engine.use_workers(Workers::threads(count));
+        }
+    }
+
     /// Identifies the present contents of a member's disk.
     fn incarnation(&self, id: NodeId) -> Incarnation {
         Incarnation(id.0 + 1_000 * (1 + self.wipes.get(&id).copied().unwrap_or(0)))
@@ -303,6 +310,7 @@ impl Cluster {
             recovered.insert(group, log.recovered(group).unwrap());
         }
         let mut engine = Engine::new(id, log, self.settings, self.now);
+        engine.use_workers(Workers::simulated(4, id.0 << 32 | member.life));
         for group in &self.groups {
             let machine = Ledger::open(disk.clone(), &Path::new("/state").join(group.0.to_string()));
             let start = GroupStart {
