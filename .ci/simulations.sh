@@ -40,6 +40,9 @@ check_simulation_etcd() {
     for profile in calm network disk clocks membership crashes leaders; do
         simulate --seeds 0..10 --profile "$profile"
     done
+    for profile in default disk membership operator follow-ups; do
+        KONTIKI_SIM_WORKERS=4 simulate --seeds 0..20 --profile "$profile"
+    done
     simulate --seeds 0..2 --profile storm # each takes as long as ten of the others
     simulate --seeds 0..200 --profile operator
     simulate --seeds 0..100 --profile follow-ups --require-marks

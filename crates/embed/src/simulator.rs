@@ -447,6 +447,10 @@ impl<M: BatchMachine> Members<M> {
 impl<M: BatchMachine> Subject for Members<M> {
     type Machine = Adapter<M>;
 
+    fn workers(&self) -> usize {
+        4
+    }
+
     fn start(&mut self, birth: Birth) -> Result<Process<Adapter<M>>, StartFailure> {
         self.launch(&self.plan(&birth), self.environment(&birth))
     }

@@ -31,4 +31,5 @@ pub(crate) mod purpose {
     pub const STORAGE_FAULTS: u64 = 10;
     #[cfg(feature = "etcd")]
     pub const STALE_ACTORS: u64 = 11;
+    pub const WORKERS: u64 = 12;
 }

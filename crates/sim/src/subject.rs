@@ -100,6 +100,12 @@ pub trait Subject {
         false
     }
 
+    /// The number of [simulated workers](kontiki_engine::Workers::simulated) in each engine. The environment variable
+    /// `KONTIKI_SIM_WORKERS` overrides it.
+    fn workers(&self) -> usize {
+        1
+    }
+
     /// The process of a member has ended, and so have the connections to it.
     fn ended(&mut self, member: NodeId, end: &End);
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kontiki_engine::Workers;
 use kontiki_log::Finding;
 use kontiki_raft::{Configuration, NodeId};
 use kontiki_world::{Disk, FaultyDisk, SeededEntropy, SimDisk};
@@ -88,8 +89,11 @@ impl<S: Subject> Cluster<S> {
     }
 
     /// Lets a process that has started take part in the cluster.
-    fn run(&mut self, place: usize, scope: Scope, process: Process<S::Machine>) {
+    fn run(&mut self, place: usize, scope: Scope, mut process: Process<S::Machine>) {
         let member = &mut self.members[place];
+        let chosen = std::env::var("KONTIKI_SIM_WORKERS").ok().and_then(|count| count.trim().parse().ok());
+        let seed = stream(self.plan.seed, purpose::WORKERS, member.id.0 << 32 | member.life).next_u64();
+        process.engine.use_workers(Workers::simulated(chosen.unwrap_or_else(|| self.subject.workers()), seed));
         member.refusals = 0;
         if process.engine.log().findings().iter().any(|finding| matches!(finding, Finding::Cut { .. })) {
             self.marks.lock().reach("torn tail");

@@ -31,6 +31,10 @@ pub struct Groups {
 impl Subject for Groups {
     type Machine = Registers;
 
+    fn workers(&self) -> usize {
+        4
+    }
+
     fn groups(&self) -> Vec<GroupId> {
         (1..=self.count).map(GroupId).collect()
     }

@@ -83,6 +83,10 @@ impl Shards {
 impl Subject for Shards {
     type Machine = Machine;
 
+    fn workers(&self) -> usize {
+        4
+    }
+
     fn journal(&mut self, journal: &Journal) {
         self.journal = journal.clone();
     }

@@ -92,6 +92,10 @@ fn delayed_workers(birth: &Birth, random: Random) -> Background {
 impl Subject for Tenants {
     type Machine = TenantMachine;
 
+    fn workers(&self) -> usize {
+        4
+    }
+
     fn groups(&self) -> Vec<GroupId> {
         vec![DIRECTORY]
     }
