@@ -185,6 +185,8 @@ pub enum TenantPhase {
     Memory,
     /// Tenants with the connections and writes of a Kubernetes control plane
     ControlPlanes,
+    /// As many tenants as --live, which read and write as fast as they can. Runs only if it is named
+    Busy,
 }
 
 /// How a member fails.

@@ -1,8 +1,9 @@
 //! `kontiki bench tenants`: what tenants cost, and what they notice of each other, in [`members`] that it starts.
 //!
 //! The parts are [`live`] tenants, [`neighbours`] that flood, [`dormant`] tenants, idle [`connections`], the [`memory`] of a
-//! greedy tenant, and running [`control_planes`]. `docs/bench.md` describes their loads.
+//! greedy tenant, running [`control_planes`] and [`busy`] tenants. `docs/bench.md` describes their loads.
 
+mod busy;
 mod connections;
 mod control_planes;
 mod dormant;
@@ -75,6 +76,9 @@ async fn measure(args: &BenchArgs, report: &mut Report) -> Result<(), String> {
     if args.control_planes > 0 && runs(TenantPhase::ControlPlanes) {
         let measured = control_planes::measure(args.control_planes, time, report).await;
         measured.map_err(|error| format!("cannot measure control planes: {error}"))?;
+    }
+    if args.live > 0 && args.only.contains(&TenantPhase::Busy) {
+        busy::measure(args.live, time, report).await?;
     }
     Ok(())
 }
