@@ -15,13 +15,18 @@ pub const THREADS_TIMEOUT: Duration = Duration::from_millis(500);
 /// When it ends, the allocator returns memory to the system that has been free for a second.
 const IDLE_THREADS: Duration = Duration::from_millis(1_200);
 
-/// The runtime for the network. It has as many threads as half of the cores, or as `TOKIO_WORKER_THREADS` says. The
+const NETWORK_THREADS_MAX: usize = 32;
+
+/// The runtime for the network. It has three threads for every four cores, unless `TOKIO_WORKER_THREADS` is set. The
 /// store has its own threads for consensus and disk. Fewer threads handle more events at a time and wake each other
 /// less often; docs/benchmarks.md has the figures.
 pub fn runtime() -> Result<tokio::runtime::Runtime, SystemError> {
-    let cores = std::thread::available_parallelism().map_or(2, usize::from);
+    if let Err(invalid) = kontiki_world::configured_cores() {
+        return Err(SystemError { what: "choose the number of threads", source: std::io::Error::other(invalid) });
+    }
+    let cores = kontiki_world::cores();
     let told = std::env::var("TOKIO_WORKER_THREADS").ok().and_then(|threads| threads.parse().ok());
-    let threads = told.filter(|&threads| threads > 0).unwrap_or_else(|| (cores / 2).clamp(1, 8));
+    let threads = told.filter(|&threads| threads > 0).unwrap_or_else(|| (cores * 3 / 4).clamp(1, NETWORK_THREADS_MAX));
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     let built = builder.worker_threads(threads).thread_keep_alive(IDLE_THREADS).enable_all().build();
     built.map_err(|source| SystemError { what: "start the network threads", source })

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use kontiki_engine::Workers;
+
 use crate::error::StartError;
 use crate::sessions::{SESSION_LIMIT_MAX, SESSIONS_MAX};
 
@@ -18,6 +20,7 @@ pub struct Limits {
     pub(crate) retained_bytes: u64,
     pub(crate) sessions: usize,
     pub(crate) threads: usize,
+    raft_threads: Option<usize>,
     pub(crate) shutdown_timeout: Duration,
 }
 
@@ -29,6 +32,7 @@ impl Default for Limits {
             retained_bytes: 16 << 20,
             sessions: SESSIONS_MAX,
             threads: 512,
+            raft_threads: None,
             shutdown_timeout: Duration::from_secs(5),
         }
     }
@@ -68,6 +72,12 @@ impl Limits {
         Limits { threads, ..self }
     }
 
+    /// The most threads that run Raft for different groups at the same time. Threads are started only when many groups
+    /// are busy. The default is half the number of cores, up to 16.
+    pub fn raft_threads(self, threads: usize) -> Limits {
+        Limits { raft_threads: Some(threads), ..self }
+    }
+
     /// How long a shutdown waits for a state machine or a disk that does not return. The default is 5 s.
     pub fn shutdown_timeout(self, timeout: Duration) -> Limits {
         Limits { shutdown_timeout: timeout, ..self }
@@ -78,12 +88,18 @@ impl Limits {
             "Limits::checkpoint_bytes is 0: set it to at least 1".to_owned()
         } else if self.threads == 0 {
             "Limits::threads is 0: set it to at least 1".to_owned()
+        } else if self.raft_threads == Some(0) {
+            "Limits::raft_threads is 0: set it to at least 1".to_owned()
         } else if !(1..=SESSION_LIMIT_MAX).contains(&self.sessions) {
             format!("Limits::sessions is {}: choose a number between 1 and {SESSION_LIMIT_MAX}", self.sessions)
         } else {
             return Ok(());
         };
         Err(StartError::Settings(problem))
+    }
+
+    pub(crate) fn raft_workers(&self) -> Workers {
+        self.raft_threads.map_or_else(Workers::for_this_machine, Workers::threads)
     }
 
     /// The room that the log needs. The factor covers the headers and padding of its writes.

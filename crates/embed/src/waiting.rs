@@ -151,7 +151,10 @@ impl<T> Expected<'_, T> {
 
 impl<T> Drop for Expected<'_, T> {
     fn drop(&mut self) {
-        lock(&self.waiting.0).remove(self.token);
+        // Whoever ends the wait has removed the caller already.
+        if !self.receiver.is_terminated() {
+            lock(&self.waiting.0).remove(self.token);
+        }
     }
 }
 

@@ -227,7 +227,7 @@ impl Workers for Threads {
     }
 
     fn end_turn(&self) {
-        // Only the thread that runs the turn uses the two flags.
+        // The flags are set only within a turn, and all threads of that turn have finished.
         let take = |flag: &AtomicBool| flag.load(Relaxed) && flag.swap(false, Relaxed);
         let (has_deferred, hurries) = (take(&self.0.has_deferred), take(&self.0.hurries));
         if has_deferred || hurries {

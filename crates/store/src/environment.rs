@@ -43,7 +43,7 @@ impl Surroundings {
             clock: Arc::new(RealClock::default()),
             entropy: Arc::new(RealEntropy),
             aside: Arc::new(move |work| drop(blocking.spawn_blocking(work))),
-            cores: std::thread::available_parallelism().map_or(1, usize::from),
+            cores: kontiki_world::cores(),
         }
     }
 }

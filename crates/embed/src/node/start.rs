@@ -101,6 +101,7 @@ impl<M: BatchMachine> Builder<M> {
         let guard = PanicGuard(Arc::clone(&context));
         let failed = move |error: EngineError| guard.0.fail(error.to_string());
         let timings = Arc::new(Timings::default());
+        engine.use_workers(builder.limits.raft_workers());
         let threads =
             Runtime::start_with(engine, Arc::clone(&context.inbox), send, clock, Arc::clone(&timings), failed);
         let threads = threads.map_err(io("start the threads for", member))?;

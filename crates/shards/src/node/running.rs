@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use kontiki_engine::{EngineError, Runtime};
+use kontiki_engine::{EngineError, Runtime, Workers};
 use kontiki_raft::NodeId;
 use kontiki_transport::{Frame, Transport, ask};
 use kontiki_world::{Clock, RealClock, RealEntropy};
@@ -99,7 +99,7 @@ impl Node {
         };
         let locked = Arc::clone(&directory);
         let opening = move || Ok((open(&locked, &mut identity, setup, how)?, identity));
-        let (Opened { store, engine, inbox, tasks }, identity) = on_thread(&dir, opening).await?;
+        let (Opened { store, mut engine, inbox, tasks }, identity) = on_thread(&dir, opening).await?;
         store.watch_files(directory.watch()?);
         if let Some(tls) = peer_tls.clone() {
             store.watch_peer_certificates(move || [tls.acceptor.certificates(), tls.connector.certificates()].concat());
@@ -119,6 +119,7 @@ impl Node {
         let send = move |to: NodeId, frames: Vec<Frame>| {
             if busy.is_busy() { sender.queue_batched(to, &frames) } else { sender.send_batched(to, &frames) }
         };
+        engine.use_workers(Workers::for_this_machine());
         let threads = Runtime::start_with(engine, inbox, send, clock, Arc::default(), failed);
         let threads = threads.map_err(io("start the threads for the store in", &dir))?;
         let mut tasks: JoinSet<()> = tasks.into_iter().collect();

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
-use kontiki_engine::{Event, Inbox, Runtime};
+use kontiki_engine::{Event, Inbox, Runtime, Workers};
 use kontiki_raft::{Configuration, GroupId, NodeId};
 use kontiki_transport::{Frame, Received, Transport};
 use kontiki_world::DirectoryLock;
@@ -243,7 +243,7 @@ fn roster_of(store: &Store) -> Option<Roster> {
 
 impl Member {
     fn run(&self, parts: HostParts, router: &Router, store: &Store) -> Result<(), StartError> {
-        let HostParts { host, engine, inbox, tasks, waits } = parts;
+        let HostParts { host, mut engine, inbox, tasks, waits } = parts;
         router.0.get_or_init(|| Arc::clone(&inbox));
         let connected = self.transport.statistics().into_iter().filter(|(_, peer)| peer.connected);
         inbox.post(Event::Received(connected.map(|(id, _)| Received::Connected(id)).collect()));
@@ -254,6 +254,8 @@ impl Member {
         };
         let failed = move |error| link.fail(StopReason::Engine(format!("tenants: {error}")));
         let (clock, timings) = (Arc::clone(&host.site.environment.clock), Arc::clone(&host.site.timings));
+        // Each tenant has its own files, so their checkpoints are independent.
+        engine.use_workers(Workers::for_this_machine().with_parallel_checkpoints());
         let runtime = Runtime::start_with(engine, inbox, send, clock, timings, failed)
             .map_err(|source| StartError::Io { action: "start threads for", path: host.site.dir.clone(), source })?;
         *lock(&self.running) = Some(Running { waits, runtime, tasks: tasks.into_iter().map(tokio::spawn).collect() });
