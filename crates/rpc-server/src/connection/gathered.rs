@@ -10,7 +10,7 @@ use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use crate::connection::stream_ends::StreamEnds;
+use crate::connection::frames::Frames;
 
 /// Largest number of bytes that are collected.
 const GATHERED_BYTES_MAX: usize = 64 << 10;
@@ -37,7 +37,9 @@ struct Held<S> {
     last_length: usize,
     /// True if the library's last write had to wait.
     is_blocked: bool,
-    ends: StreamEnds,
+    frames: Frames,
+    /// The responses that were written completely since [`Gathered::take_ended`].
+    ended: isize,
 }
 
 impl<S> Clone for Gathered<S> {
@@ -56,7 +58,8 @@ impl<S> From<S> for Gathered<S> {
             flushes: false,
             last_length: 0,
             is_blocked: false,
-            ends: StreamEnds::default(),
+            frames: Frames::default(),
+            ended: 0,
         };
         Gathered(Arc::new(Mutex::new(held)))
     }
@@ -82,7 +85,7 @@ impl<S> Gathered<S> {
 
     /// The number of responses that the library has finished writing since the last call.
     pub(crate) fn take_ended(&self) -> isize {
-        std::mem::take(&mut self.held().ends.count)
+        std::mem::take(&mut self.held().ended)
     }
 
     /// Both clones belong to one task, so this never blocks.
@@ -167,7 +170,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Gathered<S> {
             if let Poll::Ready(Ok(mut left)) = written {
                 for slice in slices {
                     let accepted = left.min(slice.len());
-                    held.ends.read(&slice[..accepted]);
+                    held.ended += held.frames.count_stream_ends(&slice[..accepted]);
                     left -= accepted;
                 }
             }
@@ -183,7 +186,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Gathered<S> {
         }
         for slice in slices {
             held.bytes.extend_from_slice(slice);
-            held.ends.read(slice);
+            held.ended += held.frames.count_stream_ends(slice);
         }
         Poll::Ready(Ok(length))
     }

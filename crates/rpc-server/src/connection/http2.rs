@@ -20,6 +20,7 @@ use crate::connection::over_http2::over_http2;
 use crate::connection::pings::PingGuard;
 use crate::connection::port::Port;
 use crate::connection::socket::Socket;
+use crate::connection::wakeups::Wakeups;
 use crate::counters::count;
 use crate::grpc::{CONNECTION_WINDOW, is_grpc};
 use crate::service::{self, Arrival};
@@ -101,10 +102,24 @@ async fn drive(opened: &mut Opened, port: &Port, arrival: &Arrival) {
     // Calls that have ended, and whose responses still wait in the library. Negative while a call outlasts its response.
     let mut unflushed: isize = 0;
     let calls_max = settings.streams_max as usize + LEFT_CALLS_MAX;
-    poll_fn(|context| {
+    let stop_wakeups = Wakeups::new();
+    // Those of the socket, the HTTP/2 library and the keepalive.
+    let wakeups = Wakeups::new();
+    poll_fn(|task| {
+        wakeups.mute();
+        // Polling `stop` takes a lock that all connections share.
+        if stop_wakeups.take() && !stopping && stop.as_mut().poll(&mut stop_wakeups.context()).is_ready() {
+            stopping = true;
+            connection.graceful_shutdown();
+            wakeups.wake();
+        }
+        stop_wakeups.forward_to(task.waker());
+        let context = &mut wakeups.context();
+        let mut is_first_round = true;
         loop {
+            let is_woken = wakeups.take();
             // Accept all requests that have arrived before polling the calls, so that their responses leave together.
-            while open < calls_max {
+            while is_woken && open < calls_max {
                 match connection.poll_accept(context) {
                     Poll::Ready(Some(Ok((request, respond)))) => {
                         if is_grpc(request.headers()) {
@@ -123,18 +138,13 @@ async fn drive(opened: &mut Opened, port: &Port, arrival: &Arrival) {
                     Poll::Pending => break,
                 }
             }
-            if open >= calls_max && connection.poll_closed(context).is_ready() {
+            if is_woken && open >= calls_max && connection.poll_closed(context).is_ready() {
                 return Poll::Ready(());
             }
-            if !stopping && stop.as_mut().poll(context).is_ready() {
-                stopping = true;
-                connection.graceful_shutdown();
-                continue;
-            }
-            if keepalive.as_mut().is_some_and(|keepalive| keepalive.poll_dead(context, &shared.heard).is_ready()) {
+            if is_woken && keepalive.as_mut().is_some_and(|alive| alive.poll_dead(context, &shared.heard).is_ready()) {
                 return Poll::Ready(());
             }
-            let answered = calls.advance(context) + others.advance(context);
+            let answered = calls.advance(task) + others.advance(task);
             unflushed -= io.take_ended();
             let streams = open.saturating_add_signed(unflushed);
             if streams > UNPAID_STREAMS_MAX && arrival.streams.grow(streams - UNPAID_STREAMS_MAX).is_err() {
@@ -145,11 +155,16 @@ async fn drive(opened: &mut Opened, port: &Port, arrival: &Arrival) {
             open -= answered;
             unflushed += answered as isize;
             shared.calls.store(open, Relaxed);
-            if answered == 0 {
+            // What streams have sent gets one more round, and no more, because a stream may never run out of data.
+            let streams_have_sent = std::mem::take(&mut is_first_round) && wakeups.is_woken();
+            if answered > 0 {
+                wakeups.wake(); // there may also be room for a request that had to wait
+            } else if !streams_have_sent {
                 let left = io.poll_send(context);
                 if left.is_ready() && !io.is_blocked() {
                     unflushed = 0; // also forgets the calls that were reset, which have no response
                 }
+                wakeups.forward_to(task.waker());
                 return if matches!(left, Poll::Ready(Err(_))) { Poll::Ready(()) } else { Poll::Pending };
             }
         }

@@ -3,6 +3,7 @@
 
 pub(crate) mod accept;
 mod authority;
+mod frames;
 #[cfg(fuzzing)]
 pub mod fuzzing;
 mod gathered;
@@ -16,4 +17,4 @@ mod over_http2;
 mod pings;
 pub(crate) mod port;
 mod socket;
-mod stream_ends;
+mod wakeups;

@@ -8,9 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-const HEAD_BYTES: usize = 9;
-const DATA: u8 = 0;
-const HEADERS: u8 = 1;
+use crate::connection::frames::{DATA, Frames, HEADERS};
+
 const PING: u8 = 6;
 const ACK: u8 = 1;
 
@@ -83,40 +82,6 @@ impl PingGuard {
             self.strikes += 1;
         }
         self.strikes > STRIKES_MAX
-    }
-}
-
-/// Finds the frames in one direction of a connection.
-#[derive(Default)]
-struct Frames {
-    head: [u8; HEAD_BYTES],
-    head_bytes: usize,
-    /// Bytes of the current frame's content that are still to come.
-    content_bytes: usize,
-}
-
-impl Frames {
-    /// Processes bytes, and calls `tell` with the type and flags of each frame.
-    fn pass(&mut self, mut bytes: &[u8], mut tell: impl FnMut(u8, u8)) {
-        while !bytes.is_empty() {
-            let skipped = self.content_bytes.min(bytes.len());
-            self.content_bytes -= skipped;
-            bytes = &bytes[skipped..];
-            let taken = (HEAD_BYTES - self.head_bytes).min(bytes.len());
-            self.head[self.head_bytes..self.head_bytes + taken].copy_from_slice(&bytes[..taken]);
-            self.head_bytes += taken;
-            bytes = &bytes[taken..];
-            if self.head_bytes == HEAD_BYTES {
-                let [high, middle, low, kind, flags, ..] = self.head;
-                self.content_bytes = u32::from_be_bytes([0, high, middle, low]) as usize;
-                self.head_bytes = 0;
-                tell(kind, flags);
-            }
-        }
-    }
-
-    fn is_between(&self) -> bool {
-        self.head_bytes == 0 && self.content_bytes == 0
     }
 }
 

@@ -31,7 +31,8 @@ fn parse_timeout(text: &[u8]) -> Option<Duration> {
     })
 }
 
-/// Runs `work`, and gives up at the client's time limit.
+/// Runs `work`, and gives up at the client's time limit. A large future should be pinned first, because the result has
+/// room for two copies of `work`.
 pub async fn within<T>(limit: Option<Duration>, work: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
     let work = pin!(work);
     match limit {

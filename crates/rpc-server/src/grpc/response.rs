@@ -7,7 +7,7 @@ use std::task::{Context, Poll, Waker, ready};
 use bytes::Bytes;
 use h2::server::SendResponse;
 use h2::{Reason, SendStream};
-use http::{HeaderMap, HeaderValue, Response, header};
+use http::{HeaderMap, HeaderName, HeaderValue, Response, header};
 use tonic::{Code, Status};
 
 use super::frame::too_long;
@@ -15,7 +15,8 @@ use crate::memory::{Eviction, Pool};
 
 /// The content type of requests and responses.
 pub const CONTENT_TYPE: HeaderValue = HeaderValue::from_static("application/grpc");
-const STATUS: &str = "grpc-status";
+const STATUS: HeaderName = HeaderName::from_static("grpc-status");
+const STATUS_OK: HeaderValue = HeaderValue::from_static("0");
 /// What a piece of a response takes while it waits, in addition to its bytes.
 const PIECE_BYTES: usize = 512;
 
@@ -185,13 +186,14 @@ impl From<SendStream<Bytes>> for ResponseStream {
 
 fn head() -> Response<()> {
     let mut response = Response::new(());
+    *response.headers_mut() = HeaderMap::with_capacity(1); // the default is room for six
     response.headers_mut().insert(header::CONTENT_TYPE, CONTENT_TYPE);
     response
 }
 
 fn success() -> HeaderMap {
     let mut trailers = HeaderMap::with_capacity(1);
-    trailers.insert(STATUS, HeaderValue::from_static("0"));
+    trailers.insert(STATUS, STATUS_OK);
     trailers
 }
 
