@@ -86,7 +86,10 @@ impl Service for Endpoint {
             // The set of calls takes the size of one future even when it is empty, so the large ones are boxed.
             let beginning = self.begin(arrival, unsent.clone(), request, respond);
             async move {
-                let rest = beginning.await;
+                let rest = match beginning {
+                    Beginning::DefaultTenant(rest) => rest,
+                    Beginning::Selecting(selecting) => selecting.await,
+                };
                 if let Some(rest) = rest {
                     rest.await;
                 }
@@ -104,6 +107,13 @@ impl Service for Endpoint {
     }
 }
 
+/// A new call.
+enum Beginning<'a> {
+    DefaultTenant(Rest<'a>),
+    /// The call continues in a new future once its tenant has admitted it, so that this future can be freed.
+    Selecting(BoxFuture<'a, Rest<'static>>),
+}
+
 impl Endpoint {
     fn begin<'a>(
         &'a self,
@@ -111,11 +121,16 @@ impl Endpoint {
         unsent: Unsent,
         mut request: Request<RecvStream>,
         respond: SendResponse<Bytes>,
-    ) -> BoxFuture<'a, Rest> {
+    ) -> Beginning<'a> {
         add_name(&mut request, arrival);
         match Selection::of(self.tenant, self.identifier.identify(arrival), arrival, &mut request) {
-            None => Box::pin(call::serve(&self.server, unsent, request.map(RequestStream::Direct), respond)),
-            Some(selection) => Box::pin(tenant_call::grpc(&self.server, selection, arrival, unsent, request, respond)),
+            None => {
+                Beginning::DefaultTenant(call::begin(&self.server, unsent, request.map(RequestStream::Direct), respond))
+            }
+            Some(selection) => {
+                let selecting = tenant_call::grpc(&self.server, selection, arrival, unsent, request, respond);
+                Beginning::Selecting(Box::pin(selecting))
+            }
         }
     }
 }

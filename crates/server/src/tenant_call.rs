@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
 use h2::RecvStream;
 use h2::server::SendResponse;
 use http::{Request, Response};
@@ -35,7 +34,7 @@ pub(crate) async fn grpc(
     unsent: Unsent,
     request: Request<RecvStream>,
     respond: SendResponse<Bytes>,
-) -> Rest {
+) -> Rest<'static> {
     let lane = selection.lane;
     let mode = Mode::of(lane);
     let (head, body) = request.into_parts();
@@ -61,17 +60,20 @@ pub(crate) async fn grpc(
         let Some(_place) = share(&server).open_call() else {
             return grpc::refuse(admitted.respond, &errors::store(StoreError::TooManyRequests));
         };
-        let rest = share(&server).meter(mode, serve(&server, admitted)).await;
-        if let Some(rest) = rest {
-            share(&server).meter(mode, rest).await;
-        }
+        let serving = async {
+            if let Some(rest) = begin(&server, admitted) {
+                rest.await;
+            }
+        };
+        share(&server).meter(mode, serving).await;
     }))
 }
 
 /// Takes the box, so that it is freed here and not at the end of the call.
-fn serve<'a>(server: &'a Arc<Server>, admitted: Box<Admitted>) -> BoxFuture<'a, Rest> {
+#[allow(clippy::boxed_local, reason = "unboxing in the caller would enlarge its future")]
+fn begin(server: &Arc<Server>, admitted: Box<Admitted>) -> Rest<'_> {
     let Admitted { unsent, request, respond } = *admitted;
-    Box::pin(call::serve(server, unsent, request, respond))
+    call::begin(server, unsent, request, respond)
 }
 
 /// Serves a request that is not gRPC.

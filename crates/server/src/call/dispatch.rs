@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 use tokio::task::AbortHandle;
 use tonic::Status;
 
-use crate::access::{self, NeedsPermission, NoRequest};
+use crate::access::{self, NeedsPermission, NoRequest, Pass};
 use crate::errors;
 use crate::grpc;
 use crate::memory::footprint::{self, Extent};
@@ -131,7 +131,7 @@ fn extent_for<R>(server: &Server, request: &R, extent: impl FnOnce(&R) -> Extent
     if server.tenant.is_some() { extent(request) } else { Extent::default() }
 }
 
-/// Serves a unary call. The most frequent methods are handled here; the others are boxed to keep the future small.
+/// Serves a unary call. Methods with large futures are boxed, to keep the future of a put or a get small.
 pub(crate) async fn unary<C: Codec>(
     server: &Arc<Server>,
     method: Method,
@@ -149,20 +149,24 @@ pub(crate) async fn unary<C: Codec>(
 async fn short<C: Codec>(server: &Arc<Server>, method: Method, body: Bytes) -> Result<Bytes, Status> {
     match method {
         Method::Put => respond!(C, server, method, body, put::put, footprint::of_put),
-        Method::Txn => {
-            let mut decoded = server.request_memory();
-            if server.tenant.is_some() {
-                decoded.resize(C::txn_parts(&body) * footprint::TXN_PART_BYTES)?;
-            }
-            respond_in_turn!(C, server, method, body, txn::txn, footprint::of_txn)
-        }
-        Method::DeleteRange => {
-            respond_in_turn!(C, server, method, body, delete_range::delete_range, footprint::of_delete)
-        }
+        Method::Txn => Box::pin(transaction::<C>(server, body)).await,
+        Method::DeleteRange => Box::pin(deletion::<C>(server, body)).await,
         Method::LeaseGrant => respond!(C, server, method, body, lease::grant),
         Method::LeaseRevoke => respond!(C, server, method, body, lease::revoke),
         _ => Box::pin(rare::<C>(server, method, body)).await,
     }
+}
+
+async fn transaction<C: Codec>(server: &Arc<Server>, body: Bytes) -> Result<Bytes, Status> {
+    let mut decoded = server.request_memory();
+    if server.tenant.is_some() {
+        decoded.resize(C::txn_parts(&body) * footprint::TXN_PART_BYTES)?;
+    }
+    respond_in_turn!(C, server, Method::Txn, body, txn::txn, footprint::of_txn)
+}
+
+async fn deletion<C: Codec>(server: &Arc<Server>, body: Bytes) -> Result<Bytes, Status> {
+    respond_in_turn!(C, server, Method::DeleteRange, body, delete_range::delete_range, footprint::of_delete)
 }
 
 /// A range of more than a few keys is read and encoded on its own task, so that the connection's other calls are not
@@ -178,6 +182,10 @@ async fn ranged<C: Codec>(server: &Arc<Server>, body: Bytes) -> Result<UnaryResp
         pass.confirm(server)?;
         return server.settle_read(reservation, C::encode_range(response)?).map(UnaryResponse::Whole);
     }
+    Box::pin(listed::<C>(server, pass, request)).await
+}
+
+async fn listed<C: Codec>(server: &Arc<Server>, pass: Pass, request: RangeRequest) -> Result<UnaryResponse, Status> {
     server.begin_ranges(Breadth::of_limit(request.limit)).await?;
     let extent = if range::is_in_key_order(&request) { Extent::LIST } else { footprint::of_whole_range(&request) };
     let mut reservation = Reservation::new(extent, C::COPIES);

@@ -4,6 +4,7 @@ pub(crate) mod dispatch;
 mod streaming;
 
 use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -12,14 +13,14 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use h2::server::SendResponse;
 use http::Request;
-use kontiki_rpc_server::grpc::Unsent;
+use kontiki_rpc_server::grpc::{Room, Unsent};
 use kontiki_rpc_server::memory::{RequestStream, keep_with};
 use tonic::{Code, Status};
 
 use self::dispatch::{Binary, UnaryResponse};
 use crate::access;
 use crate::grpc::{self, MessageReader, Metadata, ResponseStream, within};
-use crate::methods::{Kind, Method, MethodInfo};
+use crate::methods::{Kind, Method};
 use crate::metrics;
 use crate::services::exchange::only_message;
 use crate::services::long_range::LongRange;
@@ -34,16 +35,17 @@ const LONG_ROOM_BYTES: usize = 256 * 1024;
 /// Paths are cut to this many characters in messages.
 const SHOWN_PATH_MAX: usize = 256;
 
-/// What is left to do of a call. A long-lived call continues in a new future, so that the first one can be freed.
-pub(crate) type Rest = Option<BoxFuture<'static, ()>>;
+/// What is left to do of a call after its head has been read. None if the call was refused.
+pub(crate) type Rest<'a> = Option<BoxFuture<'a, ()>>;
 
-/// Serves a unary call, or opens a stream.
-pub(crate) async fn serve(
+/// Begins a unary call, or opens a stream. This is not async, so that the call's future has no room for the request's
+/// head.
+pub(crate) fn begin(
     server: &Arc<Server>,
     unsent: Unsent,
     request: Request<RequestStream>,
     respond: SendResponse<Bytes>,
-) -> Rest {
+) -> Rest<'_> {
     // The path is compared as it is, including a query, and is not decoded.
     let path = request.uri().path_and_query().map_or("", |path| path.as_str());
     let Some(info) = Method::at_path(path) else {
@@ -54,60 +56,44 @@ pub(crate) async fn serve(
     if info.kind != Kind::Unary {
         return streaming::open(server, info, span, request, respond);
     }
-    let code = call(server, &unsent, info, request, respond).await;
-    if let Some(span) = span {
-        span.end(code);
-    }
-    None
-}
-
-/// Serves the call and counts it. Returns the status code of the response.
-async fn call(
-    server: &Arc<Server>,
-    unsent: &Unsent,
-    info: &'static MethodInfo,
-    request: Request<RequestStream>,
-    respond: SendResponse<Bytes>,
-) -> Code {
+    let method = info.method;
     let began = server.metrics.extensive().then(Instant::now);
-    let begun = server.metrics.call(info.method).begin();
-    let code = handle(server, unsent, info, request, respond).await;
-    begun.finish(code, began);
-    code
-}
-
-async fn handle(
-    server: &Arc<Server>,
-    unsent: &Unsent,
-    info: &'static MethodInfo,
-    request: Request<RequestStream>,
-    respond: SendResponse<Bytes>,
-) -> Code {
+    let begun = server.metrics.call(method).begin();
+    let finish = move |code| {
+        begun.finish(code, began);
+        if let Some(span) = span {
+            span.end(code);
+        }
+    };
     let admitted = Metadata::read(request.headers())
         .and_then(|metadata| server.admit(info, &metadata).map(|terms| (terms, metadata.gzip)));
     let (terms, gzip) = match admitted {
         Ok(admitted) => admitted,
         Err(status) => {
             grpc::refuse(respond, &status);
-            return status.code();
+            finish(status.code());
+            return None;
         }
     };
-    let called;
-    let server = if info.method == Method::Status && request.headers().contains_key(kontiki_etcd_health::duties::HEADER)
-    {
-        called = server.reporting_duties(access::caller(&request));
-        &called
-    } else if server.store.auth_enabled() {
-        called = server.called(access::caller(&request));
-        &called
-    } else {
-        server
-    };
-    let requests = grpc::requests(request.into_body(), server.settings.message_bytes_max(), gzip);
-    if info.method.waits() {
-        return Box::pin(unary_waiting(server, info.method, &terms, requests, respond)).await;
+    let called = for_caller(server, method, &request);
+    let mut requests = grpc::requests(request.into_body(), server.settings.message_bytes_max(), gzip);
+    Some(Box::pin(async move {
+        let server = called.as_ref().unwrap_or(server);
+        let code = if method.waits() {
+            Box::pin(unary_waiting(server, method, &terms, &mut requests, respond)).await
+        } else {
+            unary(server, &unsent, method, &terms, &mut requests, respond).await
+        };
+        finish(code);
+    }))
+}
+
+/// The caller's own copy of the shared state, if the call needs one.
+fn for_caller(server: &Server, method: Method, request: &Request<RequestStream>) -> Option<Arc<Server>> {
+    if method == Method::Status && request.headers().contains_key(kontiki_etcd_health::duties::HEADER) {
+        return Some(server.reporting_duties(access::caller(request)));
     }
-    unary(server, unsent, info.method, &terms, requests, respond).await
+    server.store.auth_enabled().then(|| server.called(access::caller(request)))
 }
 
 const RESPONSE_DROPPED: &str = "kontiki: the request was executed, but its response was dropped because the client is \
@@ -118,33 +104,13 @@ async fn unary(
     unsent: &Unsent,
     method: Method,
     terms: &Terms,
-    mut requests: MessageReader,
+    requests: &mut MessageReader,
     respond: SendResponse<Bytes>,
 ) -> Code {
     let counters = server.metrics.call(method);
     let began = Instant::now();
-    let work = async {
-        let message = only_message(counters, &mut requests).await?;
-        let again = matches!(method, Method::Range | Method::Txn).then(|| message.clone());
-        let response = dispatch::unary::<Binary>(server, method, message).await?;
-        let bytes = match &response {
-            UnaryResponse::Whole(message) => message.len(),
-            UnaryResponse::Long(_) => LONG_ROOM_BYTES,
-        };
-        if let Some(room) = unsent.room(bytes) {
-            return Ok((response, room));
-        }
-        match again.filter(|message| method == Method::Range || only_reads(message)) {
-            Some(message) => {
-                drop(response);
-                let room = unsent.until_room(bytes).await;
-                Ok((Box::pin(dispatch::unary::<Binary>(server, method, message)).await?, room))
-            }
-            // Clients take this code for an unknown outcome, and do not repeat the call.
-            None => Ok((response, unsent.reserve(bytes).ok_or_else(|| Status::unknown(RESPONSE_DROPPED))?)),
-        }
-    };
-    let result = match within(terms.timeout, work).await {
+    let executed = within(terms.timeout, pin!(execute(server, unsent, method, requests))).await;
+    let result = match executed {
         Ok((UnaryResponse::Whole(message), room)) => Ok(server.keep_stream(room.hold(message))),
         Ok((UnaryResponse::Long(answer), _room)) => {
             return Box::pin(send_long(server, method, began, terms, *answer, respond)).await;
@@ -158,6 +124,34 @@ async fn unary(
     };
     server.done(method, code, began);
     code
+}
+
+/// Reads and executes the request, and finds room for the response in the connection.
+async fn execute(
+    server: &Arc<Server>,
+    unsent: &Unsent,
+    method: Method,
+    requests: &mut MessageReader,
+) -> Result<(UnaryResponse, Room), Status> {
+    let message = only_message(server.metrics.call(method), requests).await?;
+    let again = matches!(method, Method::Range | Method::Txn).then(|| message.clone());
+    let response = dispatch::unary::<Binary>(server, method, message).await?;
+    let bytes = match &response {
+        UnaryResponse::Whole(message) => message.len(),
+        UnaryResponse::Long(_) => LONG_ROOM_BYTES,
+    };
+    if let Some(room) = unsent.room(bytes) {
+        return Ok((response, room));
+    }
+    match again.filter(|message| method == Method::Range || only_reads(message)) {
+        Some(message) => {
+            drop(response);
+            let room = unsent.until_room(bytes).await;
+            Ok((Box::pin(dispatch::unary::<Binary>(server, method, message)).await?, room))
+        }
+        // Clients take this code for an unknown outcome, and do not repeat the call.
+        None => Ok((response, unsent.reserve(bytes).ok_or_else(|| Status::unknown(RESPONSE_DROPPED))?)),
+    }
 }
 
 /// Compresses a response and sends it. Large ones are compressed on their own task, so that the connection's other
@@ -233,12 +227,12 @@ async fn unary_waiting(
     server: &Arc<Server>,
     method: Method,
     terms: &Terms,
-    mut requests: MessageReader,
+    requests: &mut MessageReader,
     mut respond: SendResponse<Bytes>,
 ) -> Code {
     let counters = server.metrics.call(method);
     let work = async {
-        let message = only_message(counters, &mut requests).await?;
+        let message = only_message(counters, requests).await?;
         match dispatch::unary::<Binary>(server, method, message).await? {
             UnaryResponse::Whole(message) => Ok(server.keep_stream(message)),
             UnaryResponse::Long(_) => unreachable!("{method:?} is no range"),
