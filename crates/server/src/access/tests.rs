@@ -78,6 +78,8 @@ async fn front_with(dir: &tempfile::TempDir, token: &str) -> Arc<Server> {
     .await
     .unwrap();
     store.leadership().wait_for(|now| now.is_leader).await.unwrap();
+    // The gateway serves nobody before this, and the store reports it from a task of its own.
+    store.caught_up().wait_for(|caught_up| *caught_up).await.unwrap();
     let add = ChangeAuth::UserAdd { name: "root".into(), password: None };
     store.change_auth(add).await.unwrap();
     let grant = AuthCommand::UserGrantRole { user: "root".into(), role: "root".into() };
