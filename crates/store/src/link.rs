@@ -10,7 +10,7 @@ use bytes::Bytes;
 use kontiki_engine::ChangeOutcome;
 use kontiki_kv::{Reader, Reply, SnapshotSource};
 use kontiki_raft::{Configuration, ReadId};
-use kontiki_world::{Clock, DirectoryWatch};
+use kontiki_world::{Clock, DirectoryWatch, NumberHashing};
 use tokio::sync::{Semaphore, oneshot, watch};
 
 use crate::auth::{AuthOptions, TokenClock};
@@ -55,7 +55,7 @@ pub struct WaitingReads {
     /// Not in a batch yet.
     pub gathering: Vec<Waiter<Result<(), StoreError>>>,
     /// In batches that are being confirmed or applied. The map is only used to look up an ID.
-    pub batches: HashMap<ReadId, Vec<Waiter<Result<(), StoreError>>>>,
+    pub batches: HashMap<ReadId, Vec<Waiter<Result<(), StoreError>>>, NumberHashing>,
     /// The engine has stopped, so no read will be confirmed.
     pub stopped: bool,
 }
@@ -76,7 +76,7 @@ pub enum ConflictSource {
 /// The shared part. The order of the hash maps never matters, because they are only used to look up random tokens.
 #[derive(Debug)]
 pub struct Link {
-    proposals: Mutex<HashMap<u64, Waiter<Result<Applied, StoreError>>>>,
+    proposals: Mutex<HashMap<u64, Waiter<Result<Applied, StoreError>>, NumberHashing>>,
     reads: Mutex<WaitingReads>,
     calls: Mutex<HashMap<u64, Waiter<Option<Bytes>>>>,
     /// Clients that want a snapshot. None after the engine has stopped.
