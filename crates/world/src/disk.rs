@@ -167,6 +167,12 @@ pub trait File: Send + Sync + std::fmt::Debug {
     /// `UnexpectedEof` if the file is shorter.
     fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()>;
 
+    /// Reads exactly `buffer.len()` bytes at `offset` from the page cache, without waiting for the disk. Returns `false`
+    /// if that is not possible for any reason. The caller then has to use [`File::read_exact_at`].
+    fn read_cached_at(&self, _buffer: &mut [u8], _offset: u64) -> bool {
+        false
+    }
+
     /// Says that reads jump about, so the operating system should not read more than it is asked for. This is only a hint.
     fn expect_random_reads(&self) {}
 

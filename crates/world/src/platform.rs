@@ -91,6 +91,12 @@ pub trait Platform: Sync + std::fmt::Debug {
     /// `StorageFull` if the file system lacks the space; other errors of the operating system.
     fn allocate(&self, file: &File, len: u64) -> io::Result<()>;
 
+    /// Fills `buffer` from the page cache, without waiting for the disk. Returns `false` if some bytes are not cached, or if
+    /// the operating system or the file system has no such call.
+    fn read_cached_at(&self, _file: &File, _buffer: &mut [u8], _offset: u64) -> bool {
+        false
+    }
+
     /// Passes a hint to the page cache. The content of the file is not affected.
     fn advise(&self, file: &File, advice: Advice);
 

@@ -131,6 +131,10 @@ impl File for RealFile {
         self.file.read_exact_at(buffer, offset)
     }
 
+    fn read_cached_at(&self, buffer: &mut [u8], offset: u64) -> bool {
+        platform::current().read_cached_at(&self.file, buffer, offset)
+    }
+
     fn expect_random_reads(&self) {
         platform::current().advise(&self.file, Advice::Random);
     }

@@ -34,6 +34,7 @@ macro_rules! contract {
 contract!(
     allocation_extends_with_zeros_and_never_shrinks,
     advice_leaves_the_content_unchanged,
+    a_cached_read_is_complete_or_fails,
     a_reopened_file_has_its_own_offset,
     a_socket_is_reached_by_its_name,
     the_open_files_limit_is_raised_from_the_default_of_macos,
@@ -54,6 +55,16 @@ fn content_of(file: &File) -> Vec<u8> {
     let mut content = vec![0; file.metadata().unwrap().len() as usize];
     file.read_exact_at(&mut content, 0).unwrap();
     content
+}
+
+fn a_cached_read_is_complete_or_fails(platform: &dyn Platform) {
+    let file = file_with(b"entries");
+    let mut buffer = [0; 4];
+    // Some file systems do not support such reads at all.
+    if platform.read_cached_at(&file, &mut buffer, 2) {
+        assert_eq!(&buffer, b"trie");
+    }
+    assert!(!platform.read_cached_at(&file, &mut buffer, 5));
 }
 
 fn allocation_extends_with_zeros_and_never_shrinks(platform: &dyn Platform) {

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 pub use direct::Direct;
 use rustix::fs::{self, FallocateFlags, fadvise, fallocate};
-use rustix::io::Errno;
+use rustix::io::{Errno, ReadWriteFlags, preadv2};
 use rustix::net::SendFlags;
 use rustix::process::{Resource, Rlimit, Signal, getrlimit, set_parent_process_death_signal, setrlimit};
 
@@ -41,6 +41,13 @@ impl Platform for Linux {
             Err(Errno::OPNOTSUPP | Errno::NOSYS) => Portable.allocate(file, len),
             result => Ok(result?),
         }
+    }
+
+    fn read_cached_at(&self, file: &File, buffer: &mut [u8], offset: u64) -> bool {
+        let wanted = buffer.len();
+        // To the kernel, the highest offset means the file's current position.
+        offset != u64::MAX
+            && preadv2(file, &mut [io::IoSliceMut::new(buffer)], offset, ReadWriteFlags::NOWAIT) == Ok(wanted)
     }
 
     fn advise(&self, file: &File, advice: Advice) {
