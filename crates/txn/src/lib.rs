@@ -22,6 +22,7 @@ mod request;
 mod rules;
 mod snapshot;
 mod timestamp;
+mod values;
 mod versions;
 
 pub use census::Census;

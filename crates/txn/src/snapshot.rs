@@ -34,8 +34,8 @@ pub trait Snapshot {
     /// rows come in descending order. Rows are read only when they are asked for.
     fn scan(&self, column: Column, start: &[u8], end: &[u8], reverse: bool) -> Rows<'_>;
 
-    /// Is told about every value that goes from a lock or a version into a reply. Most versions that a request scans are
-    /// only passed over, so this is the place to limit the size of replies.
+    /// Is told about every value that goes from a lock, a version or a scan of long values into a reply. Most rows that a
+    /// request scans are only passed over, so this is the place to limit the size of replies.
     ///
     /// # Errors
     /// If the request should end.

@@ -8,6 +8,7 @@ use crate::reply::{ConflictReason, KeyError, Kind, Pair, Reply, Version};
 use crate::request::{Isolation, Read, View};
 use crate::snapshot::{Column, Fault, Snapshot};
 use crate::timestamp::Timestamp;
+use crate::values::Values;
 use crate::versions::{self, Entry, Walk};
 
 /// Answers a request that changes nothing.
@@ -20,7 +21,7 @@ pub fn read(rows: &dyn Snapshot, read: &Read, safe_point: Timestamp) -> Result<R
             Ok(Reply::Refused(vec![KeyError::TooOld { at: view.at, safe_point }]))
         }
         Read::Get { keys, view } => {
-            let pairs = keys.iter().filter_map(|key| get(&Entry::new(rows, key), view).transpose());
+            let pairs = keys.iter().filter_map(|key| get(Entry::new(rows, key), view).transpose());
             pairs.collect::<Result<_, _>>().map(Reply::Pairs)
         }
         Read::Scan { start, end, limit, reverse, keys_only, view } => {
@@ -49,14 +50,23 @@ impl Seen {
         Seen::Obstacle(Box::new(KeyError::Conflict { key, primary, start, other_start, other_commit, reason }))
     }
 
-    fn into_pair(self, entry: &Entry<'_>, keys_only: bool) -> Result<Option<Pair>, Fault> {
+    /// A scan passes its position among the long values.
+    fn into_pair(
+        self,
+        entry: Entry<'_>,
+        keys_only: bool,
+        values: Option<&mut Values<'_>>,
+    ) -> Result<Option<Pair>, Fault> {
         let found = match self {
             Seen::Nothing => return Ok(None),
             Seen::Put { commit, .. } if keys_only => Ok((Bytes::new(), commit)),
-            Seen::Put { start, commit, short } => Ok((entry.value(start, short)?, commit)),
+            Seen::Put { start, commit, short } => match values {
+                Some(values) if short.is_none() => Ok((values.get(&entry, start)?, commit)),
+                Some(_) | None => Ok((entry.value(start, short)?, commit)),
+            },
             Seen::Obstacle(error) => Err(error),
         };
-        Ok(Some(Pair { key: entry.key.clone(), found }))
+        Ok(Some(Pair { key: entry.key, found }))
     }
 }
 
@@ -108,12 +118,12 @@ fn look_up(entry: &Entry<'_>, view: &View) -> Result<Seen, Fault> {
     Ok(see_records(entry, entry.records(from), view)?.unwrap_or(Seen::Nothing))
 }
 
-fn get(entry: &Entry<'_>, view: &View) -> Result<Option<Pair>, Fault> {
-    let seen = match entry.lock()?.and_then(|lock| see_lock(entry, lock, view)) {
+fn get(entry: Entry<'_>, view: &View) -> Result<Option<Pair>, Fault> {
+    let seen = match entry.lock()?.and_then(|lock| see_lock(&entry, lock, view)) {
         Some(seen) => seen,
-        None => look_up(entry, view)?,
+        None => look_up(&entry, view)?,
     };
-    seen.into_pair(entry, false)
+    seen.into_pair(entry, false, None)
 }
 
 /// Goes through the locks and the versions side by side. A key with an obstacle counts toward the limit.
@@ -128,6 +138,7 @@ fn scan(
     let mut walk = Walk::new(rows, start, end, reverse)?;
     let mut locks = versions::scan(rows, Column::Lock, start, end, reverse);
     let mut next_lock = locks.next().transpose()?;
+    let mut values = Values::new(rows, start, end, reverse);
     let mut pairs = Vec::new();
     while pairs.len() < limit {
         let candidates = walk.peek()?.into_iter().chain(next_lock.as_ref().map(|(encoded, _)| encoded.clone()));
@@ -147,7 +158,7 @@ fn scan(
             None if complete => Seen::Nothing,
             None => look_up(&entry, view)?,
         };
-        pairs.extend(seen.into_pair(&entry, keys_only)?);
+        pairs.extend(seen.into_pair(entry, keys_only, Some(&mut values))?);
     }
     Ok(pairs)
 }
