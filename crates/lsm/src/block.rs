@@ -17,6 +17,8 @@ const HANDLE_BYTES: usize = 12;
 const HEAD_BYTES_MAX: usize = 5;
 /// LZ4 needs at least one byte for this many bytes of content.
 const LZ4_RATIO_MAX: usize = 255;
+/// After so many blocks in a row that did not compress, compression is tried on only one in so many, until it succeeds.
+const COMPRESSION_PATIENCE: usize = 8;
 
 /// Where a block is in its table.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -149,6 +151,8 @@ pub struct BlockBuilder {
     bytes: Vec<u8>,
     starts: Vec<u32>,
     last_key: Range<usize>,
+    /// The number of blocks since the last compressed one.
+    plain_blocks: usize,
 }
 
 impl BlockBuilder {
@@ -182,7 +186,13 @@ impl BlockBuilder {
     pub fn seal(&mut self, seed: u32, out: &mut Vec<u8>) {
         let rows = self.rows() as u32;
         self.starts.drain(..).chain([rows]).for_each(|number| self.bytes.put_u32_le(number));
-        seal(&self.bytes, seed, out);
+        if self.plain_blocks < COMPRESSION_PATIENCE || self.plain_blocks.is_multiple_of(COMPRESSION_PATIENCE) {
+            seal(&self.bytes, seed, out);
+        } else {
+            seal_plain(&self.bytes, seed, out);
+        }
+        let is_plain = out[out.len() - TRAILER_BYTES] == PLAIN;
+        self.plain_blocks = if is_plain { self.plain_blocks + 1 } else { 0 };
         self.bytes.clear();
         self.last_key = 0..0;
     }

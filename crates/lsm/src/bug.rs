@@ -14,3 +14,6 @@ pub const INPUT_REMOVED_EARLY: u8 = 132;
 
 /// A compaction skips a corrupt block, which hides the loss of the rows in the block.
 pub const DAMAGE_MERGED_AWAY: u8 = 133;
+
+/// A compaction loses the tables that were flushed while it ran.
+pub const CONCURRENT_FLUSH_LOST: u8 = 134;

@@ -9,8 +9,6 @@ use crate::error::Error;
 use crate::span::Span;
 use crate::table::{Mode, Slot, Table};
 
-/// A shorter value is copied out of its block, so that it does not keep the whole block in memory.
-const SHARED_VALUE_BYTES: usize = 4 << 10;
 /// A cursor that leaves its first block asks for the following bytes in portions, each twice as long as the last.
 const AHEAD_BYTES: (u64, u64) = (48 << 10, 384 << 10);
 
@@ -62,13 +60,10 @@ impl<'t> Cursor<'t> {
         self.row.value.clone().map(|value| &self.bytes()[value])
     }
 
-    pub fn owned_value(&self) -> Option<Bytes> {
+    /// A value shorter than `shared_bytes_min` is copied, so that it does not keep its whole block in memory.
+    pub fn owned_value(&self, shared_bytes_min: usize) -> Option<Bytes> {
         let value = self.value()?;
-        Some(if value.len() < SHARED_VALUE_BYTES {
-            Bytes::copy_from_slice(value)
-        } else {
-            self.bytes().slice_ref(value)
-        })
+        Some(if value.len() < shared_bytes_min { Bytes::copy_from_slice(value) } else { self.bytes().slice_ref(value) })
     }
 
     /// About which bytes of the table the row has.
@@ -120,6 +115,7 @@ impl<'t> Cursor<'t> {
             }
             self.leaf = Handle::decode(&block.bytes[row.value.unwrap_or_default()]);
             if let Some(ahead) = &mut self.ahead
+                && self.mode != Mode::MemoryOnly
                 && self.path.len() == usize::from(self.table.info.height)
                 && !ahead.contains(&(self.leaf.offset + u64::from(self.leaf.len) / 2))
             {

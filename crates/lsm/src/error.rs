@@ -20,6 +20,9 @@ pub enum Error {
         /// What was found.
         what: String,
     },
+    /// A read with [`Access::MemoryOnly`](crate::Access::MemoryOnly) needs a block that is not in memory.
+    #[error("the read would have to wait for the disk")]
+    WouldBlock,
     /// The manifest is whole, but of another release.
     #[error(
         "{} has format version {found}, which this release cannot read: use the release of Kontiki that wrote this \

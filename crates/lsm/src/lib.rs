@@ -1,8 +1,9 @@
 //! A log-structured merge tree without a log, a table in memory or a thread: its user has all three (decision 44).
 //!
 //! The keys are divided into *partitions*. Each has a stack of sorted, immutable *tables*, of which the newest counts. A
-//! [`Flush`] puts a table on top of each partition that it changes. [`Tree::compact`] merges tables, one limited step at a
-//! time. Both end by replacing the *manifest*, so a crash leaves the tree as it was before or after the step.
+//! [`Flush`] puts a table on top of each partition that it changes. A [`Compaction`] merges the tables of a few partitions,
+//! concurrently with flushes and with compactions of other partitions. Both end by replacing the *manifest*, so a crash leaves
+//! the tree as it was before or after the step.
 //!
 //! A [`Version`] is the tree at one moment. Any number of threads read it without a lock, for as long as they like.
 //!
@@ -13,6 +14,7 @@
 
 mod block;
 mod bug;
+mod compaction;
 mod cursor;
 mod error;
 mod filter;
@@ -31,11 +33,12 @@ mod tree;
 mod version;
 
 pub use block::decompress;
+pub use compaction::Compaction;
 pub use error::Error;
-pub use flush::Flush;
+pub use flush::{Flush, FlushPart};
 pub use merge::Scan;
 pub use plan::Effort;
 pub use span::Span;
 pub use table::Damage;
 pub use tree::{Options, Tree};
-pub use version::{Totals, Version};
+pub use version::{Access, Totals, Version};

@@ -11,6 +11,9 @@ use crate::partition::Partition;
 use crate::span::Span;
 use crate::table::{Mode, Table};
 
+/// A scan returns most of the rows of its blocks, so even fairly short values can refer to the block instead of being copied.
+const SHARED_VALUE_BYTES: usize = 512;
+
 /// The rows and deletions of a stack of tables. Stacks are low, so comparing all cursors is faster than keeping a heap.
 #[derive(Default)]
 pub struct Merge<'t> {
@@ -66,10 +69,16 @@ impl<'v> Scan<'v> {
         Scan { partitions, span, reverse, mode, merge: Merge::default() }
     }
 
+    /// The whole span of the scan, including the rows that were already returned.
+    #[must_use]
+    pub fn span(&self) -> &Span {
+        &self.span
+    }
+
     fn try_next(&mut self) -> Result<Option<(Bytes, Bytes)>, Error> {
         loop {
             while let Some(row) = self.merge.next(&self.span)? {
-                if let Some(value) = row.owned_value() {
+                if let Some(value) = row.owned_value(SHARED_VALUE_BYTES) {
                     return Ok(Some((Bytes::copy_from_slice(row.key()), value)));
                 }
             }

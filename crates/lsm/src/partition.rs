@@ -39,7 +39,7 @@ impl Partition {
     /// The newest row or deletion of a key.
     pub fn find(&self, key: &[u8], mode: Mode) -> Result<Option<Cursor<'_>>, Error> {
         let (hash, mut span) = (filter::hash(key), None);
-        for table in self.tables.iter().filter(|table| table.may_have(key, hash)) {
+        for table in self.tables.iter().filter(|table| table.may_have(key, hash, mode)) {
             let span = span.get_or_insert_with(|| Span::inclusive(key, key));
             if let Some(row) = Cursor::seek(table, span, false, mode)? {
                 return Ok(Some(row));

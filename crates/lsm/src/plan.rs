@@ -10,6 +10,8 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use bytes::Bytes;
+
 use crate::partition::{Partition, row_bytes};
 use crate::table::Table;
 use crate::version::Version;
@@ -43,6 +45,14 @@ pub enum Step {
     Join(usize),
 }
 
+/// What a running compaction works on.
+pub struct Claim {
+    /// The first keys of its partitions.
+    pub starts: Vec<Bytes>,
+    /// About how much garbage it will drop.
+    pub garbage_bytes: u64,
+}
+
 pub struct Planner<'v> {
     pub version: &'v Version,
     pub effort: Effort,
@@ -50,6 +60,7 @@ pub struct Planner<'v> {
     pub table_bytes: u64,
     /// A partition always begins at this key.
     pub fixed_start: &'v [u8],
+    pub claims: &'v [Arc<Claim>],
 }
 
 impl Planner<'_> {
@@ -63,8 +74,13 @@ impl Planner<'_> {
             .or_else(|| self.empty_file())
     }
 
+    /// The partitions that no compaction has claimed.
     fn partitions(&self) -> impl Iterator<Item = (usize, &Partition)> {
-        self.version.partitions.iter().enumerate()
+        self.version.partitions.iter().enumerate().filter(|(_, partition)| !self.is_claimed(partition))
+    }
+
+    fn is_claimed(&self, partition: &Partition) -> bool {
+        self.claims.iter().any(|claim| claim.starts.contains(&partition.start))
     }
 
     fn fits(&self, disk_bytes: u64) -> bool {
@@ -118,7 +134,8 @@ impl Planner<'_> {
 
     fn collect_garbage(&self) -> Option<Step> {
         let totals = self.version.totals();
-        let is_much = totals.garbage_bytes > (totals.live_bytes / 8).max(4 * self.table_bytes);
+        let claimed: u64 = self.claims.iter().map(|claim| claim.garbage_bytes).sum();
+        let is_much = totals.garbage_bytes.saturating_sub(claimed) > (totals.live_bytes / 8).max(4 * self.table_bytes);
         let deletions = |partition: &Partition| partition.tables.iter().map(|table| table.info.deletions).sum::<u64>();
         let share_min = |partition: &Partition| match self.effort {
             Effort::Full(_) => 0.01,
@@ -139,7 +156,9 @@ impl Planner<'_> {
     fn join(&self) -> Option<Step> {
         let is_due = |pair: &[Partition]| {
             let bytes = pair[0].row_bytes() + pair[1].row_bytes();
-            let is_possible = |partition: &Partition| self.all(partition).is_some() && !partition.tables.is_empty();
+            let is_possible = |partition: &Partition| {
+                self.all(partition).is_some() && !partition.tables.is_empty() && !self.is_claimed(partition)
+            };
             bytes < self.table_bytes / 2
                 && pair[1].start != self.fixed_start
                 && self.fits(bytes)

@@ -1,7 +1,7 @@
 //! A table: data blocks, a tree of index blocks above them, and perhaps a filter. Small tables share a file.
 
 use std::collections::BTreeMap;
-use std::hash::{BuildHasherDefault, DefaultHasher};
+use std::hash::{BuildHasherDefault, Hasher};
 use std::io;
 use std::ops::Range;
 use std::path::PathBuf;
@@ -35,6 +35,27 @@ enum Kind {
     FilterPage,
 }
 
+/// Block IDs are not chosen by clients, so one multiplication for each number is enough.
+#[derive(Default)]
+struct BlockIdHasher(u64);
+
+impl Hasher for BlockIdHasher {
+    fn write(&mut self, bytes: &[u8]) {
+        for byte in bytes {
+            self.write_u64(u64::from(*byte));
+        }
+    }
+
+    fn write_u64(&mut self, number: u64) {
+        let product = u128::from(self.0 ^ number) * 0x9e37_79b9_7f4a_7c15;
+        self.0 = product as u64 ^ (product >> 64) as u64;
+    }
+
+    fn finish(&self) -> u64 {
+        self.0
+    }
+}
+
 #[derive(Clone)]
 struct ByBytes;
 
@@ -48,7 +69,7 @@ impl quick_cache::Weighter<BlockId, (Kind, Bytes)> for ByBytes {
 /// What all tables of a tree share.
 pub struct Shared {
     /// Its hasher has no random key, so that a simulated run reads the same blocks each time.
-    cache: Cache<BlockId, (Kind, Bytes), ByBytes, BuildHasherDefault<DefaultHasher>>,
+    cache: Cache<BlockId, (Kind, Bytes), ByBytes, BuildHasherDefault<BlockIdHasher>>,
     /// Number of damaged blocks that were found since the tree was opened.
     pub findings: AtomicU64,
 }
@@ -132,6 +153,9 @@ pub struct Damage {
 pub enum Mode {
     /// Through the cache.
     Cached,
+    /// Like `Cached`, but a block that is not in the page cache either is an [`Error::WouldBlock`]. So is a corrupt block,
+    /// which is left for a blocking read to diagnose.
+    MemoryOnly,
     /// Once, so they do not take the place of others in the cache.
     Once,
     /// Like `Once`, and abandoned blocks count as empty.
@@ -188,16 +212,21 @@ impl Table {
     }
 
     /// False if the key with this hash is certainly not in the table.
-    pub fn may_have(&self, key: &[u8], hash: u32) -> bool {
-        let passes = |filter: Filter| {
-            self.page(filter.page_of(hash), Mode::Cached).is_none_or(|page| filter.passes(&page, hash))
-        };
+    pub fn may_have(&self, key: &[u8], hash: u32, mode: Mode) -> bool {
+        // Filters are worth caching even if the rows are read only once.
+        let mode = if mode == Mode::MemoryOnly { mode } else { Mode::Cached };
+        let passes =
+            |filter: Filter| self.page(filter.page_of(hash), mode).is_none_or(|page| filter.passes(&page, hash));
         self.info.first <= key && key <= self.info.last && self.info.filter.is_none_or(passes)
     }
 
-    /// A page of the filter, unless it is damaged.
+    /// A page of the filter, unless it cannot be read.
     pub fn page(&self, handle: Handle, mode: Mode) -> Option<Bytes> {
-        self.content(handle, Kind::FilterPage, mode).inspect_err(|_| self.note_wear()).ok()
+        let page = self.content(handle, Kind::FilterPage, mode).ok();
+        if page.is_none() && mode != Mode::MemoryOnly {
+            self.note_wear();
+        }
+        page
     }
 
     /// A block of rows or of the index.
@@ -211,6 +240,7 @@ impl Table {
                 }
                 return Ok(block);
             }
+            Err(_) if mode == Mode::MemoryOnly => return Err(Error::WouldBlock),
             Err(error) => error.to_string(),
         };
         let (path, offset, mut known) = (self.file.path.clone(), self.info.offset + handle.offset, self.damage());
@@ -222,7 +252,7 @@ impl Table {
         match mode {
             Mode::Verify => Ok(Block::default()),
             Mode::Merge if damage.is_abandoned || planted(bug::DAMAGE_MERGED_AWAY) => Ok(Block::default()),
-            Mode::Cached | Mode::Once | Mode::Merge => {
+            Mode::Cached | Mode::MemoryOnly | Mode::Once | Mode::Merge => {
                 Err(Error::Damaged { path, what: format!("{what} (byte offset {offset})") })
             }
         }
@@ -270,11 +300,16 @@ impl Table {
         let (cache, id) = (&self.file.shared.cache, self.id_of(handle));
         // A merge may take a block from the cache: if it has been damaged on the disk since, that even saves its rows.
         let cached = match mode {
-            Mode::Cached => cache.get(&id),
+            Mode::Cached | Mode::MemoryOnly => cache.get(&id),
             Mode::Once | Mode::Merge => cache.peek(&id),
             Mode::Verify => None,
         };
         if let Some((_, content)) = cached.filter(|(cached_kind, _)| *cached_kind == kind) {
+            return Ok(content);
+        }
+        if mode == Mode::MemoryOnly {
+            let content = self.read_from_page_cache(handle, kind).ok_or(io::ErrorKind::WouldBlock)?;
+            cache.insert(id, (kind, content.clone()));
             return Ok(content);
         }
         let mut content = self.read(handle, kind, 0);
@@ -307,12 +342,25 @@ impl Table {
         };
         // One wrong read is not yet damage.
         let content = attempt().or_else(|_| attempt())?;
-        // A correct checksum does not prove that a correct program has written the block.
-        let is_valid = match kind {
-            Kind::Rows => block::has_valid_rows(&content),
-            Kind::Index => block::has_valid_index(&content, self.info.bytes),
+        if self.is_valid(&content, handle, kind) { Ok(content) } else { Err(io::Error::other("a block is malformed")) }
+    }
+
+    fn read_from_page_cache(&self, handle: Handle, kind: Kind) -> Option<Bytes> {
+        let file = self.file.file.as_ref().filter(|_| handle.len <= LARGE_BLOCK_BYTES)?;
+        let position = self.info.offset + handle.offset;
+        let mut stored = vec![0; handle.len as usize];
+        if !file.read_cached_at(&mut stored, position) {
+            return None;
+        }
+        block::unseal(stored, self.file.seed(position)).filter(|content| self.is_valid(content, handle, kind))
+    }
+
+    /// A correct checksum does not prove that a correct program has written the block.
+    fn is_valid(&self, content: &[u8], handle: Handle, kind: Kind) -> bool {
+        match kind {
+            Kind::Rows => block::has_valid_rows(content),
+            Kind::Index => block::has_valid_index(content, self.info.bytes),
             Kind::FilterPage => content.len() + TRAILER_BYTES == handle.len as usize,
-        };
-        if is_valid { Ok(content) } else { Err(io::Error::other("a block is malformed")) }
+        }
     }
 }

@@ -208,3 +208,17 @@ fn an_inconsistent_manifest_is_corrupt() {
         assert!(matches!(forged.open(0, change), Err(Error::Damaged { .. })), "change {number}");
     }
 }
+
+#[test]
+fn compression_pauses_after_incompressible_blocks_and_resumes() {
+    let mut builder = block::BlockBuilder::default();
+    let mut is_compressed = |value: &[u8]| {
+        let mut stored = Vec::new();
+        builder.add(b"key", Some(value));
+        builder.seal(0, &mut stored);
+        stored.len() < value.len()
+    };
+    let noise: Vec<u8> = (0..=255).collect();
+    assert!((0..14).all(|_| !is_compressed(&noise)));
+    assert_eq!([(); 4].map(|()| is_compressed(&[0; 256])), [false, false, true, true]);
+}

@@ -13,6 +13,31 @@ use crate::partition::Partition;
 use crate::span::Span;
 use crate::table::{Damage, Mode, Shared, Table, TableFile};
 
+/// A shorter value that is read alone is copied out of its block.
+const SHARED_VALUE_BYTES: usize = 4 << 10;
+
+/// How a read gets its blocks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Access {
+    /// Through the block cache.
+    Cached,
+    /// Without adding them to the block cache.
+    Once,
+    /// Through the block cache and the operating system's page cache. The read never waits for the disk, and fails with
+    /// [`Error::WouldBlock`] instead.
+    MemoryOnly,
+}
+
+impl Access {
+    fn mode(self) -> Mode {
+        match self {
+            Access::Cached => Mode::Cached,
+            Access::Once => Mode::Once,
+            Access::MemoryOnly => Mode::MemoryOnly,
+        }
+    }
+}
+
 /// The tree at one moment. Its files keep their space on the disk for as long as it exists.
 pub struct Version {
     /// In order. The first begins with the empty key.
@@ -67,14 +92,22 @@ impl Version {
     /// # Errors
     /// If a block on the way to it is damaged.
     pub fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
+        self.get_with(key, Access::Cached)
+    }
+
+    /// Like [`Version::get`], with a choice of how blocks are read.
+    ///
+    /// # Errors
+    /// If a block on the way to the key is damaged, or `access` does not allow reading it.
+    pub fn get_with(&self, key: &[u8], access: Access) -> Result<Option<Bytes>, Error> {
         let partition = &self.partitions[place_of(&self.partitions, key)];
-        Ok(partition.find(key, Mode::Cached)?.and_then(|row| row.owned_value()))
+        Ok(partition.find(key, access.mode())?.and_then(|row| row.owned_value(SHARED_VALUE_BYTES)))
     }
 
     /// Lets the disk fetch what a [`get`](Version::get) of a key will need, or with `is_scan` the beginning of a scan from it.
     pub fn prefetch(&self, key: &[u8], is_scan: bool) {
         let (tables, hash) = (&self.partitions[place_of(&self.partitions, key)].tables, filter::hash(key));
-        let needed = tables.iter().filter(|table| is_scan || table.may_have(key, hash));
+        let needed = tables.iter().filter(|table| is_scan || table.may_have(key, hash, Mode::Cached));
         for table in needed.take(if is_scan { tables.len() } else { 1 }) {
             table.prefetch(key);
         }
@@ -83,8 +116,14 @@ impl Version {
     /// The rows of a span, in ascending or descending order. Unless `fills_cache`, their blocks are not kept.
     #[must_use]
     pub fn scan(&self, span: Span, reverse: bool, fills_cache: bool) -> Scan<'_> {
+        self.scan_with(span, reverse, if fills_cache { Access::Cached } else { Access::Once })
+    }
+
+    /// Like [`Version::scan`], with a choice of how blocks are read.
+    #[must_use]
+    pub fn scan_with(&self, span: Span, reverse: bool, access: Access) -> Scan<'_> {
         let partitions = &self.partitions[places_of(&self.partitions, &span)];
-        Scan::new(partitions, span, reverse, if fills_cache { Mode::Cached } else { Mode::Once })
+        Scan::new(partitions, span, reverse, access.mode())
     }
 
     /// Its size.

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kontiki_lsm::{Effort, Error, Options, Span, Tree, Version};
+use kontiki_lsm::{Access, Compaction, Effort, Error, Options, Span, Tree, Version};
 use kontiki_world::{Damage, Disk, Fault, FaultyDisk, Operation, Random, SimDisk};
 
 type Model = BTreeMap<Bytes, Bytes>;
@@ -45,7 +45,8 @@ fn noise(random: &mut Random, bytes: u64) -> Bytes {
 }
 
 fn write(tree: &mut Tree, changes: &Changes, discarded: &[Span], note: Bytes) -> Result<(), Error> {
-    let mut flush = tree.flush(discarded);
+    let cuts: Vec<Bytes> = changes.keys().skip(40).step_by(40).take(2).cloned().collect();
+    let mut flush = tree.flush_in_parts(discarded, &cuts);
     changes.iter().try_for_each(|(key, value)| flush.add(key, value.as_deref()))?;
     flush.commit(note)
 }
@@ -84,6 +85,10 @@ impl Expected {
                 .compact([Effort::Usual, Effort::Idle, Effort::Full(3_000)][random.below(3) as usize])
                 .map(drop);
         }
+        self.flush(tree, random)
+    }
+
+    fn flush(&mut self, tree: &mut Tree, random: &mut Random) -> Result<(), Error> {
         let (mut changes, mut discarded, deletions) = (Changes::new(), Vec::new(), 1 + random.below(6));
         for _ in 0..random.below(120) >> random.below(4) {
             let len = if random.one_in(100) { 6_000 } else { random.below(80) };
@@ -178,6 +183,105 @@ fn a_power_failure_at_any_point_leaves_the_step_done_or_undone() {
             }
         }
     }
+}
+
+/// Compactions between their phases.
+#[derive(Default)]
+struct Running {
+    begun: Vec<Compaction>,
+    merged: Vec<Compaction>,
+}
+
+impl Running {
+    /// Runs one phase of a random compaction.
+    fn step(&mut self, tree: &mut Tree, random: &mut Random) -> Result<(), Error> {
+        match random.below(3) {
+            0 if !self.begun.is_empty() => {
+                let mut compaction = self.begun.remove(random.below(self.begun.len() as u64) as usize);
+                compaction.run()?;
+                self.merged.push(compaction);
+            }
+            1 if !self.merged.is_empty() => {
+                let mut compaction = self.merged.remove(random.below(self.merged.len() as u64) as usize);
+                let outcome = tree.install(&mut compaction);
+                compaction.close();
+                outcome?;
+            }
+            _ => self.begun.extend(tree.begin_compaction(Effort::Idle)),
+        }
+        Ok(())
+    }
+}
+
+#[test]
+fn compactions_overlap_with_each_other_and_with_flushes_through_full_disks_and_power_failures() {
+    let mut most_running = 0;
+    for seed in 0..20 {
+        let (disk, mut expected) = grown(seed, 10);
+        let random = &mut Random::new(!seed);
+        let mut tree = open_with(&disk, 2 << 10);
+        let mut running = Running::default();
+        for _ in 0..300 {
+            disk.full(random.one_in(10).then(|| random.below(10_000)));
+            if random.one_in(60) {
+                disk.lose_power_after(random.below(12));
+            }
+            let mut after = expected.clone();
+            let outcome =
+                if random.one_in(4) { after.flush(&mut tree, random) } else { running.step(&mut tree, random) };
+            most_running = most_running.max(tree.running_compactions());
+            if disk.has_lost_power() {
+                running = Running::default();
+                disk.crash();
+                tree = open_with(&disk, 2 << 10);
+                tree.remove_orphans();
+            } else {
+                assert!(matches!(outcome, Ok(()) | Err(Error::Full { .. })), "seed {seed}: {outcome:?}");
+            }
+            if outcome.is_ok() || *tree.note() == after.note {
+                expected = after;
+            }
+            expected.check_all(tree.version());
+            expected.check_some(tree.version(), random);
+            if running.merged.is_empty() {
+                assert_eq!(table_files(&disk).len() as u64, tree.version().totals().files, "seed {seed}");
+            }
+        }
+    }
+    assert!(most_running >= 4, "{most_running}");
+}
+
+#[test]
+fn a_span_that_is_discarded_during_a_compaction_still_frees_its_space() {
+    let random = &mut Random::new(1);
+    let mut tree = open(&SimDisk::new(1));
+    let changes = (0..20).map(|number| (key(1 + number as u8 % 2, number), Some(noise(random, 95)))).collect();
+    for _ in 0..4 {
+        write(&mut tree, &changes, &[], Bytes::new()).unwrap();
+    }
+    let mut compaction = tree.begin_compaction(Effort::Idle).unwrap();
+    compaction.run().unwrap();
+    write(&mut tree, &Changes::new(), &[group(2)], Bytes::new()).unwrap();
+    tree.install(&mut compaction).unwrap();
+    compaction.close();
+    assert_eq!(tree.version().totals().height, 1);
+    compact(&mut tree, Effort::Idle);
+    assert_eq!(tree.version().totals().live_bytes, 1_000);
+}
+
+#[test]
+fn a_read_that_must_not_block_needs_cached_blocks_and_reports_no_corruption() {
+    let (disk, expected) = grown(3, 20);
+    let mut options = options(&disk, 4 << 10);
+    options.cache_bytes = 1 << 20;
+    let tree = Tree::open(Arc::new(disk), options).unwrap();
+    let version = tree.version();
+    let (key, value) = expected.rows.first_key_value().unwrap();
+    assert!(matches!(version.get_with(key, Access::MemoryOnly), Err(Error::WouldBlock)));
+    assert!(matches!(version.scan_with(group(0), false, Access::MemoryOnly).next(), Some(Err(Error::WouldBlock))));
+    assert_eq!(version.findings(), 0);
+    version.get(key).unwrap();
+    assert_eq!(version.get_with(key, Access::MemoryOnly).unwrap().as_ref(), Some(value));
 }
 
 /// What happens after a step has met a fault.

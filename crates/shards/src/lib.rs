@@ -27,6 +27,7 @@ mod machine;
 #[cfg(unix)]
 mod node;
 mod placement;
+mod pool;
 mod question;
 mod raw_value;
 mod record;

@@ -127,6 +127,7 @@ pub const PLANTED: &[Planted] = &[
     Planted { number: 131, profile: "shards", breaks: &[] },
     Planted { number: 132, profile: "shards", breaks: &[] },
     Planted { number: 133, profile: "shards", breaks: &[] },
+    Planted { number: 134, profile: "shards", breaks: &[] },
     Planted { number: 140, profile: "shards", breaks: &[] },
     Planted { number: 141, profile: "shards", breaks: &[] },
     Planted { number: 142, profile: "shards", breaks: &[] },

@@ -175,8 +175,7 @@ impl Applying<'_, '_> {
                 return Ok(Ok(Response::Swapped { done, previous }));
             }
             Command::Expire { keys, .. } if keys.is_empty() => {
-                self.state.to_digest =
-                    Some((self.record.applied.index.0, self.record.rows(self.writer.view().clone())));
+                self.state.to_digest = Some((self.record.applied.index.0, self.record.rows(self.writer.view())));
                 self.shared.undigested.add([self.id]);
             }
             Command::Expire { keys, now } => {
@@ -240,7 +239,7 @@ impl Applying<'_, '_> {
 
     /// True if there were rows.
     fn clear_column(&mut self, column: Column, span: &Span) -> Result<bool, Fault> {
-        let rows = self.record.rows(self.writer.view().clone());
+        let rows = self.record.rows(self.writer.view());
         let mut keys = Vec::new();
         for row in rows.rows(column, span, false).take(CLEARED_ROWS_MAX + 1) {
             match row {

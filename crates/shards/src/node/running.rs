@@ -106,6 +106,7 @@ impl Node {
         }
         store.change_profile(|own| *own = profile);
         refuse_twin(&store, &peer_url, peer_tls.as_ref(), &dir).await?;
+        store.start_pools().map_err(io("start the threads for the store in", &dir))?;
 
         let port = PeerPort { listener: peer_listener, url: peer_url, tls: peer_tls };
         let peers = Peers::connect(port, identity, store.clone(), &inbox)
@@ -193,7 +194,12 @@ impl Node {
         let Some((threads, transport)) = self.parts.take() else { return };
         transport.shutdown();
         // Waiting for threads blocks.
-        if let Err(error) = tokio::task::spawn_blocking(move || drop(threads)).await {
+        let store = self.store.clone();
+        let join = move || {
+            drop(threads);
+            store.stop_pools();
+        };
+        if let Err(error) = tokio::task::spawn_blocking(join).await {
             tracing::error!(%error, "a store thread panicked");
         }
         // The identity may still be being written.
@@ -209,6 +215,7 @@ impl Drop for Node {
         if let Some((_, transport)) = &self.parts {
             transport.shutdown();
         }
+        self.store.stop_pools();
     }
 }
 

@@ -3,6 +3,7 @@
 //! A write joins the queues of all its keys at once, and goes on when it is the first in all of them. So writes are served in
 //! order, and never wait for each other in a circle: every queue is sorted by ticket, so a write only waits for lower tickets.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound::{Included, Unbounded};
 
@@ -55,11 +56,12 @@ impl Latches {
     pub fn release(&mut self, ticket: Ticket) {
         let Some(claim) = self.claims.remove(&ticket) else { return };
         for key in claim.keys {
-            let Some(queue) = self.queues.get_mut(&key) else { continue };
+            let Entry::Occupied(mut entry) = self.queues.entry(key) else { continue };
+            let queue = entry.get_mut();
             let was_first = queue.front() == Some(&ticket);
             queue.retain(|other| *other != ticket);
             match queue.front().and_then(|first| self.claims.get_mut(first)) {
-                None => drop(self.queues.remove(&key)),
+                None => drop(entry.remove()),
                 Some(first) if was_first => {
                     debug_assert!(first.blocked > 0, "a write that was second in a queue is counted as blocked");
                     first.blocked -= 1;

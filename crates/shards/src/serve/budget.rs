@@ -1,7 +1,7 @@
 //! A small request can name a large value many times. This limits the memory and the work that it costs.
 
 use std::cell::Cell;
-use std::collections::BTreeSet;
+use std::collections::HashSet;
 
 use bytes::Bytes;
 use kontiki_txn::{Column, Fault, Rows, Snapshot};
@@ -37,26 +37,40 @@ pub fn check_apart(spans: &[Span]) -> Result<(), Error> {
 pub struct Budgeted<R = RangeRows> {
     pub rows: R,
     spent: Cell<usize>,
+    bytes_max: usize,
     /// Whether versions count that the request only passes over.
     counts_versions: bool,
 }
 
 impl<R> Budgeted<R> {
     pub fn new(rows: R) -> Budgeted<R> {
-        Budgeted { rows, spent: Cell::new(0), counts_versions: false }
+        Budgeted { rows, spent: Cell::new(0), bytes_max: RESPONSE_BYTES_MAX, counts_versions: false }
     }
 
     /// For a request with these keys. It may pass over any number of versions, because it could not ask for less: a lock
     /// would stay for ever, and so would the garbage. Only one that repeats a key could do that again and again.
     pub fn for_keys<'k>(rows: R, keys: impl IntoIterator<Item = &'k Bytes>) -> Budgeted<R> {
-        let mut seen = BTreeSet::new();
-        Budgeted { counts_versions: !keys.into_iter().all(|key| seen.insert(key)), ..Budgeted::new(rows) }
+        let mut keys = keys.into_iter();
+        // The first key stays out of the set, so that a request with one key allocates nothing.
+        let first = keys.next();
+        let mut seen = HashSet::with_capacity(keys.size_hint().0);
+        Budgeted { counts_versions: keys.any(|key| Some(key) == first || !seen.insert(key)), ..Budgeted::new(rows) }
+    }
+
+    /// Begins another attempt, which may take so many bytes.
+    pub fn restart(&mut self, bytes_max: usize) {
+        self.spent.set(0);
+        self.bytes_max = bytes_max;
+    }
+
+    pub fn is_exceeded(&self) -> bool {
+        self.spent.get() > self.bytes_max
     }
 
     /// Counts bytes, and fails if they are too many.
     pub fn spend(&self, bytes: usize) -> Result<(), Fault> {
         self.spent.set(self.spent.get() + bytes);
-        if self.spent.get() <= RESPONSE_BYTES_MAX {
+        if !self.is_exceeded() {
             return Ok(());
         }
         Err(Fault(format!("the request reads more than {RESPONSE_BYTES_MAX} bytes: split it into smaller requests")))
@@ -64,7 +78,7 @@ impl<R> Budgeted<R> {
 
     /// The error of a request that has read these rows.
     pub fn explain(&self, core: &Core, fault: Fault) -> Error {
-        if self.spent.get() > RESPONSE_BYTES_MAX { Error::Invalid(fault.0) } else { core.fail(fault) }
+        if self.is_exceeded() { Error::Invalid(fault.0) } else { core.fail(fault) }
     }
 }
 
@@ -76,7 +90,7 @@ impl<R: Snapshot> Snapshot for Budgeted<R> {
 
     fn scan(&self, column: Column, start: &[u8], end: &[u8], reverse: bool) -> Rows<'_> {
         let rows = self.rows.scan(column, start, end, reverse);
-        if column == Column::Write && !self.counts_versions {
+        if column != Column::Lock && !self.counts_versions {
             return rows;
         }
         Box::new(rows.map(|row| row.and_then(|row| self.spend(row.1.len()).map(|()| row))))

@@ -2,32 +2,51 @@
 
 use std::time::Duration;
 
-use kontiki_txn::Census;
+use bytes::Bytes;
+use kontiki_txn::{Census, Fault};
 
 use crate::api::{Column, Error, Span};
+use crate::serve::budget::Budgeted;
 use crate::serve::core::Core;
 use crate::serve::routing::RequestContext;
 
 /// The census pauses after so many rows.
 const ROWS_AT_A_TIME: usize = 2_048;
+/// The same in bytes. Earlier releases have stored long values in their versions.
+const BYTES_AT_A_TIME: usize = 1 << 20;
+
+type Page = Vec<(Bytes, Bytes)>;
+
+/// The first versions of a span, and the rest of the span if it may have more.
+fn read_page(source: &Budgeted, span: &Span) -> Result<(Page, Option<Span>), Fault> {
+    let mut page = Vec::new();
+    let mut bytes = 0;
+    for row in source.rows.once(Column::Write, span, false) {
+        let (key, content) = row?;
+        if page.len() == ROWS_AT_A_TIME || bytes >= BYTES_AT_A_TIME {
+            return Ok((page, Some(Span::new(key, ""))));
+        }
+        bytes += key.len() + content.len();
+        page.push((key, content));
+    }
+    Ok((page, None))
+}
 
 impl Core {
     /// Counts the versions of a range. This needs no other replica, so a range that sleeps goes on sleeping.
     pub async fn census(&self, context: &RequestContext) -> Result<Census, Error> {
         let (rows, usage) = self.rows(context, |record| record.usage)?;
-        let (mut census, mut rest) = (Census::default(), Some(Span::default()));
-        while let Some(span) = rest.take() {
-            for (number, row) in (1..).zip(rows.once(Column::Write, &span, false)) {
-                let (key, content) = row.map_err(|fault| self.fail(fault))?;
+        let mut census = Census::default();
+        let mut rest = Span::default();
+        loop {
+            let read = move |source: &Budgeted| read_page(source, &rest);
+            let (page, next) = self.read_from_disk(Budgeted::new(rows.clone()), self.deadline(), read).await?;
+            for (key, content) in page {
                 census.add(&key, &content).map_err(|fault| self.fail(fault))?;
-                if number == ROWS_AT_A_TIME {
-                    rest = Some(Span::new(Span::only(&key).end, ""));
-                    break;
-                }
             }
-            if rest.is_some() {
-                self.pause(Duration::from_micros(100)).await;
-            }
+            let Some(next) = next else { break };
+            rest = next;
+            self.pause(Duration::from_micros(100)).await;
         }
         let mut state = context.replica.state();
         context.check(&state)?;

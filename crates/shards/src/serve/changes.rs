@@ -10,6 +10,7 @@ use bytes::Bytes;
 use kontiki_txn::{Fault, KeyChange, Timestamp};
 
 use crate::api::{ChangesRequest, Column, Error, Page, Position, Span, Target};
+use crate::serve::budget::Budgeted;
 use crate::serve::core::Core;
 use crate::serve::routing::RequestContext;
 use crate::storage::RangeRows;
@@ -106,20 +107,30 @@ impl Core {
                 return Ok(unchanged);
             }
             let listed = rest.as_ref().map_or(Some(Vec::new()), |rest| state.commits.between(after, until, rest));
-            (record.rows(self.storage.view()), listed, until, resolved)
+            (record.rows(self.storage.view_of_locked_range()), listed, until, resolved)
         };
+        let with_previous = request.with_previous;
+        let allowed = *budget;
         let found = match listed {
             Some(keys) => {
-                // A version that is gone was a rollback, or its span was destroyed.
-                let row = |key: Bytes| rows.row(Column::Write, &key).map(|row| Some((key, row?))).transpose();
-                read(&rows, keys.into_iter().filter_map(row), (after, until), request.with_previous, budget)
+                let work = move |Budgeted { rows, .. }: &Budgeted, keys: &Vec<Bytes>| {
+                    // A version that is gone was a rollback, or its span was destroyed.
+                    let row =
+                        |key: &Bytes| rows.row(Column::Write, key).map(|row| Some((key.clone(), row?))).transpose();
+                    read(rows, keys.iter().filter_map(row), (after, until), with_previous, allowed)
+                };
+                self.read_rows(Budgeted::new(rows), self.deadline(), &keys, work).await
             }
             None => {
-                let all = rows.once(Column::Write, &rest.unwrap_or_default(), true);
-                read(&rows, all, (after, until), request.with_previous, budget)
+                let rest = rest.unwrap_or_default();
+                let work = move |Budgeted { rows, .. }: &Budgeted| {
+                    read(rows, rows.once(Column::Write, &rest, true), (after, until), with_previous, allowed)
+                };
+                self.read_from_disk(Budgeted::new(rows), self.deadline(), work).await
             }
         };
-        let (changes, last) = found.map_err(|fault| self.redirect(context, self.fail(fault)))?;
+        let Found { changes, last, budget_left } = found.map_err(|error| self.redirect(context, error))?;
+        *budget = budget_left;
         self.counts.fed_changes.fetch_add(changes.len() as u64, Relaxed);
         let has_more = last.is_some() || until < resolved;
         let next =
@@ -128,24 +139,31 @@ impl Core {
     }
 }
 
-/// The changes between two timestamps among these versions, and the key of the last row if the budget has ended there.
+struct Found {
+    changes: Vec<KeyChange>,
+    /// The key of the last row, if the budget has ended there.
+    last: Option<Bytes>,
+    budget_left: usize,
+}
+
+/// The changes between two timestamps among these versions.
 fn read(
     rows: &RangeRows,
     versions: impl Iterator<Item = Result<(Bytes, Bytes), Fault>>,
     (after, until): (Timestamp, Timestamp),
     with_previous: bool,
-    budget: &mut usize,
-) -> Result<(Vec<KeyChange>, Option<Bytes>), Fault> {
+    mut budget: usize,
+) -> Result<Found, Fault> {
     let mut changes = Vec::new();
     for version in versions {
         let (key, content) = version?;
         let is_wanted = (after.next()..=until).contains(&KeyChange::timestamp_of(&key));
         let change = if is_wanted { KeyChange::read(rows, &key, &content, with_previous)? } else { None };
-        *budget = budget.saturating_sub(change.as_ref().map_or(SKIPPED_BYTES, KeyChange::bytes));
+        budget = budget.saturating_sub(change.as_ref().map_or(SKIPPED_BYTES, KeyChange::bytes));
         changes.extend(change);
-        if *budget == 0 {
-            return Ok((changes, Some(key)));
+        if budget == 0 {
+            return Ok(Found { changes, last: Some(key), budget_left: 0 });
         }
     }
-    Ok((changes, None))
+    Ok(Found { changes, last: None, budget_left: budget })
 }

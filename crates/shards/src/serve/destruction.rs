@@ -14,6 +14,7 @@ use crate::client::{Client, TxnError, TxnOptions};
 use crate::command::Command;
 use crate::lock::lock;
 use crate::replica::Replica;
+use crate::serve::budget::Budgeted;
 use crate::serve::core::Core;
 use crate::serve::routing::RequestContext;
 
@@ -78,7 +79,7 @@ impl Core {
         self.barrier(context).await?;
         let Some(bounds) = span.encoded().intersect(&context.span) else { return Ok(Response::Done) };
         let command = Command::Clear(COLUMNS.to_vec(), bounds.clone());
-        self.check_readable(context, &command)?;
+        self.check_readable(context, &command).await?;
         let (rows, ()) = self.rows(context, |_| ())?;
         if COLUMNS.iter().all(|column| rows.rows(*column, &bounds, false).next().is_none()) {
             return Ok(Response::Done);
@@ -143,7 +144,8 @@ impl Core {
     async fn read_latest(&self, context: &RequestContext, read: &Read) -> Result<Reply, Error> {
         self.barrier(&self.renewed(context)).await?;
         let (rows, ()) = self.rows(context, |_| ())?;
-        kontiki_txn::read(&rows, read, Timestamp::ZERO).map_err(|fault| self.fail(fault))
+        let work = |source: &Budgeted, read: &Read| kontiki_txn::read(&source.rows, read, Timestamp::ZERO);
+        self.read_rows(Budgeted::new(rows), self.deadline(), read, work).await
     }
 }
 

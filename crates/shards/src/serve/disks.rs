@@ -8,6 +8,7 @@ use crate::command::Command;
 use crate::lock::lock;
 use crate::question::{Answer, Health, Question, Ranges};
 use crate::record::Record;
+use crate::serve::budget::Budgeted;
 use crate::serve::core::Core;
 use crate::serve::routing::RequestContext;
 
@@ -53,16 +54,16 @@ impl Core {
 
     /// Reads what applying a command will read, because an entry that needs a damaged row costs every such replica its state.
     /// So at least this one keeps it. The engine then also finds the rows in the cache.
-    pub(super) fn check_readable(&self, context: &RequestContext, command: &Command) -> Result<(), Error> {
+    pub(super) async fn check_readable(&self, context: &RequestContext, command: &Command) -> Result<(), Error> {
         let (rows, is_alone) = self.rows(context, |record| record.configuration.members().len() == 1)?;
-        let read = match command {
+        let read = move |Budgeted { rows, .. }: &Budgeted, command: &Command| match command {
             Command::Swap { row, .. } => rows.row(row.column, &row.key).map(drop),
             Command::Clear(columns, span) if !is_alone => {
                 columns.iter().try_for_each(|column| rows.rows(*column, span, false).next().transpose().map(drop))
             }
             _ => Ok(()),
         };
-        read.map_err(|fault| self.fail(fault))
+        self.read_rows(Budgeted::new(rows), context.deadline, command, read).await
     }
 
     /// Sends the client elsewhere if its request has failed on damaged rows of which there is a copy.

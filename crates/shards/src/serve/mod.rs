@@ -20,6 +20,7 @@ mod placement;
 mod prefetch;
 mod quotas;
 mod raw;
+mod reading;
 pub mod reshape;
 mod resolved;
 pub mod routing;
@@ -57,7 +58,7 @@ impl Core {
                 }
                 if let Operation::Read(read) = &operation
                     && target.any_replica
-                    && let Some(reply) = self.read_resolved(target, read)
+                    && let Some(reply) = Box::pin(self.read_resolved(target, read)).await
                 {
                     return Ok(Response::Txn(reply));
                 }

@@ -39,14 +39,14 @@ fn row_span(space: Space, span: &Span) -> Span {
 }
 
 /// The raw keys of a range at one moment.
-struct Reader {
-    source: Budgeted,
+struct Reader<'s> {
+    source: &'s Budgeted,
     space: Space,
     /// Seconds since 1970.
     now: u64,
 }
 
-impl Reader {
+impl Reader<'_> {
     fn get(&self, key: &Bytes) -> Result<Option<RawValue>, Fault> {
         let row = self.source.rows.row(column(self.space), &row_key(self.space, key))?;
         self.source.spend(row.as_ref().map_or(0, Bytes::len))?;
@@ -120,7 +120,7 @@ fn first_key(request: &Raw) -> Option<&Bytes> {
 fn prefetch(rows: &RangeRows, space: Space, request: &Raw) {
     let ask = |key: &Bytes, is_scan| rows.prefetch(column(space), &row_key(space, key), is_scan);
     match request {
-        Raw::Get(keys) => keys.iter().take(KEYS_MAX).for_each(|key| ask(key, false)),
+        Raw::Get(keys) if keys.len() > 1 => keys.iter().take(KEYS_MAX).for_each(|key| ask(key, false)),
         Raw::Scan { spans, reverse: false, .. } => spans.iter().take(KEYS_MAX).for_each(|span| ask(&span.start, true)),
         _ => {}
     }
@@ -140,7 +140,7 @@ impl Core {
         };
         if let Some(mut command) = self.raw_command(context, space, request, lives_from)? {
             if !matches!(command, Command::Write(_)) {
-                self.check_readable(context, &command)?;
+                Box::pin(self.check_readable(context, &command)).await?;
             }
             if let Command::Swap { now, .. } = &mut command {
                 let (_, expires) = self.rows(context, |record| record.usage.expires)?;
@@ -151,12 +151,16 @@ impl Core {
             }
             return self.propose(context, &command, None).await;
         }
-        self.rows_to_prefetch(context).inspect(|rows| prefetch(rows, space, request));
         self.barrier(context).await?;
         let (rows, expires) = self.rows(context, |record| record.usage.expires)?;
         let now = self.second_for(context, expires).await?;
-        let reader = Reader { source: Budgeted::new(rows), space, now };
-        reader.read(request).map_err(|fault| reader.source.explain(self, fault))
+        let work = move |source: &Budgeted, request: &Raw| {
+            if source.rows.view.may_block {
+                prefetch(&source.rows, space, request);
+            }
+            Reader { source, space, now }.read(request)
+        };
+        self.read_rows(Budgeted::new(rows), context.deadline, request, work).await
     }
 
     /// Checks a request, and returns its command if it writes. A time to live begins at the second `lives_from`.

@@ -10,6 +10,7 @@ use crate::command::Command;
 use crate::machine::apply::ROW_OVERHEAD;
 use crate::raw_value;
 use crate::serve::bounds::encoded_bound;
+use crate::serve::budget::Budgeted;
 use crate::serve::core::Core;
 use crate::serve::routing::RequestContext;
 
@@ -57,9 +58,10 @@ impl Core {
         let (rows, at) = self.rows(context, |record| record.usage.written)?;
         let (now, step) = (self.second_of_expiry().unwrap_or(0), self.settings.range_bytes / SAMPLES);
         let (mut found, mut after, mut expires) =
-            (Measurement { bytes: 0, plain_bytes: 0, samples: Vec::new() }, None, None);
+            (Measurement { bytes: 0, plain_bytes: 0, samples: Vec::new() }, None::<(Column, Bytes)>, None);
         loop {
-            let page = rows.page(after.as_ref(), PAGE_BYTES).map_err(|fault| self.fail(fault))?;
+            let read = move |source: &Budgeted| source.rows.page(after.as_ref(), PAGE_BYTES);
+            let page = self.read_from_disk(Budgeted::new(rows.clone()), self.deadline(), read).await?;
             let mut expired = Vec::new();
             for row in &page {
                 let expiry =

@@ -7,7 +7,7 @@ use kontiki_txn::{Isolation, Read, Reply, Timestamp, key};
 
 use crate::api::{Claim, KEY_BYTES_MAX, RangeId, Resolved, Span, Target};
 use crate::bug::{self, planted};
-use crate::serve::budget::{Budgeted, check_count};
+use crate::serve::budget::check_count;
 use crate::serve::core::Core;
 
 impl Core {
@@ -46,14 +46,17 @@ impl Core {
     }
 
     /// Answers a read at a timestamp that is resolved here. In every other case, also after an error, the read takes its usual way.
-    pub(super) fn read_resolved(&self, target: Target, read: &Read) -> Option<Reply> {
+    pub(super) async fn read_resolved(&self, target: Target, read: &Read) -> Option<Reply> {
         let (Read::Get { view, .. } | Read::Scan { view, .. }) = read else { return None };
         let is_ours = target.range != RangeId::PLACEMENT && target.store.is_none_or(|store| store == self.id());
         let replica = self.replica(target.range).filter(|_| is_ours && view.isolation == Isolation::Snapshot)?;
         let (rows, collected) = {
             let state = replica.state();
             state.resolved().filter(|resolved| view.at <= resolved.at && resolved.version == target.version)?;
-            state.record.as_ref().map(|record| (record.rows(self.storage.view()), record.usage.safe_point))?
+            state
+                .record
+                .as_ref()
+                .map(|record| (record.rows(self.storage.view_of_locked_range()), record.usage.safe_point))?
         };
         let keys = if let Read::Get { keys, .. } = read { &keys[..] } else { &[] };
         check_count(keys.len()).ok()?;
@@ -66,7 +69,7 @@ impl Core {
             view.isolation = Isolation::ReadCommitted;
         }
         let safe_point = collected.max(self.safe_point_in(&rows.span));
-        let reply = kontiki_txn::read(&Budgeted::for_keys(rows, keys), &read, safe_point).ok()?;
+        let reply = self.read_versions(rows, &read, safe_point, self.deadline()).await.ok()?;
         self.counts.resolved_reads.fetch_add(1, Relaxed);
         Some(reply)
     }

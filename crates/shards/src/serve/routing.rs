@@ -158,6 +158,6 @@ impl Core {
     ) -> Result<(RangeRows, T), Error> {
         let state = context.replica.state();
         let record = context.check(&state)?;
-        Ok((record.rows(self.storage.view()), of_record(record)))
+        Ok((record.rows(self.storage.view_of_locked_range()), of_record(record)))
     }
 }

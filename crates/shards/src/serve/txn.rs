@@ -24,6 +24,7 @@ use crate::serve::budget::{Budgeted, check_count};
 use crate::serve::consensus::{Latched, check_size};
 use crate::serve::core::Core;
 use crate::serve::headroom;
+use crate::serve::prefetch::prefetch_versions;
 use crate::serve::routing::RequestContext;
 use crate::storage::RangeRows;
 
@@ -90,16 +91,29 @@ impl Core {
             }
             None => {}
         }
-        self.prefetch_versions(context, read);
         // The barrier comes after the announcement. It shows that the leader who has noted the read still led afterwards, and
         // it brings this replica every write for which the read has waited.
         self.barrier(context).await?;
         // Another leader may have collected garbage by a safe point that this store has not heard of. The record has that
         // one, and it is read together with the rows.
         let (rows, collected) = self.rows(context, |record| record.usage.safe_point)?;
-        let rows = Budgeted::for_keys(rows, if let Read::Get { keys, .. } = read { &keys[..] } else { &[] });
-        kontiki_txn::read(&rows, read, collected.max(self.safe_point_in(&context.span)))
-            .map_err(|fault| rows.explain(self, fault))
+        self.read_versions(rows, read, collected.max(self.safe_point_in(&context.span)), context.deadline).await
+    }
+
+    /// Answers a read from these rows.
+    pub(super) async fn read_versions(
+        &self,
+        rows: RangeRows,
+        read: &Read,
+        safe_point: Timestamp,
+        deadline: Duration,
+    ) -> Result<Reply, Error> {
+        let source = Budgeted::for_keys(rows, if let Read::Get { keys, .. } = read { &keys[..] } else { &[] });
+        let work = move |source: &Budgeted, read: &Read| {
+            prefetch_versions(&source.rows, read);
+            kontiki_txn::read(source, read, safe_point)
+        };
+        self.read_rows(source, deadline, read, work).await
     }
 
     /// Makes sure that later commits come after a read, and waits for those that may come before it.
@@ -173,7 +187,8 @@ impl Core {
         let latched = self.latch(context, &keys).await?;
         let (rows, bounds) = self.view_for_write(context, write, &latched, reads_at)?;
         let rows = Budgeted::for_keys(rows, keys);
-        let outcome = kontiki_txn::write(&rows, write, bounds).map_err(|fault| rows.explain(self, fault))?;
+        let work = move |rows: &Budgeted, write: &Write| kontiki_txn::write(rows, write, bounds);
+        let outcome = self.read_rows(rows, context.deadline, write, work).await?;
         Ok((latched, outcome))
     }
 
@@ -233,7 +248,7 @@ impl Core {
     ) -> Result<(RangeRows, Bounds), Error> {
         let mut state = context.replica.state();
         let record = context.check(&state)?;
-        let (mut rows, collected) = (record.rows(self.storage.view()), record.usage.safe_point);
+        let (mut rows, collected) = (record.rows(self.storage.view_of_locked_range()), record.usage.safe_point);
         state.newest_read = state.newest_read.max(reads_at);
         let newest_read = state.newest_read;
         // The bound is read and the commit is announced under one lock. So no read can come between the two.
@@ -305,7 +320,9 @@ impl Core {
         let (rows, mut start) = (self.rows(context, |_| ())?.0, Bytes::new());
         loop {
             let read = Read::Locks { start, end: Bytes::new(), until: Timestamp::MAX, limit: LOCKS_AT_A_TIME };
-            let reply = kontiki_txn::read(&rows, &read, Timestamp::ZERO).map_err(|fault| self.fail(fault))?;
+            // These locks go into no response, so they do not count against the budget.
+            let work = |source: &Budgeted, read: &Read| kontiki_txn::read(&source.rows, read, Timestamp::ZERO);
+            let reply = self.read_rows(Budgeted::new(rows.clone()), context.deadline, &read, work).await?;
             let Reply::Locks(locks) = reply else { return Ok(Response::Txn(reply)) };
             let Some(last) = locks.last() else { return Ok(Response::Txn(Reply::Done)) };
             start = [&last.key, &[0][..]].concat().into();

@@ -84,7 +84,15 @@ impl Layout {
         pieces
     }
 
-    /// The same for all columns.
+    /// A shortcut for [`Layout::pieces`] if all rows are in one area. An empty `end` means no limit.
+    pub fn only_piece(&self, column: Column, start: &[u8], end: &[u8]) -> Option<Piece> {
+        self.borders.is_empty().then(|| Piece {
+            start: row_key(self.first, column, start),
+            end: if end.is_empty() { self.first.before(&[column as u8 + 1]) } else { row_key(self.first, column, end) },
+        })
+    }
+
+    /// The pieces of all columns.
     pub fn all_pieces(&self, span: &Span) -> Vec<Piece> {
         Column::ALL.into_iter().flat_map(|column| self.pieces(column, span)).collect()
     }

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use kontiki_lsm::{Damage, Effort};
+use kontiki_lsm::{Compaction, Damage, Effort};
 use kontiki_txn::Fault;
 
 use crate::lock::lock;
@@ -13,30 +13,73 @@ use crate::storage::room::Demand;
 const AMPLIFICATION: u64 = 6;
 /// Writers are slowed when compaction is so many checkpoints behind, and nearly stopped at the second number.
 const DEBT_CHECKPOINTS: (u64, u64) = (3, 10);
+/// A compaction writes at most about so many times the size of a partition.
+const COMPACTION_PARTITIONS: u64 = 3;
+
+/// What the storage needs to know about the rest of the store to plan its work.
+#[derive(Clone, Copy)]
+pub struct Conditions {
+    /// True if there are hardly any writes.
+    pub is_idle: bool,
+    pub is_log_full: bool,
+    /// True if the caller can run another compaction.
+    pub may_compact: bool,
+}
 
 impl Storage {
-    /// Looks at the disk, and makes one step of compaction if one is due. True if another one may be.
-    pub fn maintain(&self, is_idle: bool, is_log_full: bool) -> Result<bool, Fault> {
+    /// Looks at the disk, and begins a compaction if one is due. Pass it to [`Storage::merge`].
+    pub fn maintain(&self, conditions: Conditions) -> Result<Option<Compaction>, Fault> {
+        self.writer().layers.active.tidy(self.books());
         let mut tree = lock(&self.tree);
-        if is_log_full {
+        if conditions.is_log_full {
             self.room.give_up_reserve();
         } else {
             self.review_room();
         }
-        let effort = match (self.is_full(), is_idle) {
+        // Each compaction needs space before it frees any, so they run one at a time when space is short.
+        let running = tree.running_compactions() as u64;
+        let needed = (running + 1) * COMPACTION_PARTITIONS * tree.table_bytes();
+        let has_room = running == 0 || !self.is_full() && self.room.has_spare(needed);
+        if !conditions.may_compact || !has_room {
+            return Ok(None);
+        }
+        let effort = match (self.is_full(), conditions.is_idle) {
             (true, _) => Effort::Full(self.room.usable_bytes()),
             (false, true) => Effort::Idle,
             (false, false) => Effort::Usual,
         };
+        let compaction = self.attempt(|| Ok(tree.begin_compaction(effort)))?.flatten();
+        if compaction.is_none() && running == 0 {
+            // Compaction may have written less than expected, but nothing is left to do.
+            self.debt.store(0, Relaxed);
+            self.is_compaction_stuck.store(false, Relaxed);
+        }
+        Ok(compaction)
+    }
+
+    /// Writes the tables of a compaction without holding any lock. Pass the result to [`Storage::install`]. `None` if there
+    /// is no space.
+    pub fn merge(&self, mut compaction: Compaction) -> Result<Option<Compaction>, Fault> {
+        if self.attempt(|| compaction.run())?.is_none() {
+            self.is_compaction_stuck.store(true, Relaxed);
+            return Ok(None);
+        }
+        Ok(Some(compaction))
+    }
+
+    /// Ends a compaction. False if there is no space.
+    pub fn install(&self, mut compaction: Compaction) -> Result<bool, Fault> {
+        let mut tree = lock(&self.tree);
         let before = tree.written().1;
-        let outcome = self.attempt(|| tree.compact(effort))?;
-        self.is_compaction_stuck.store(outcome.is_none(), Relaxed);
-        let has_merged = outcome == Some(true);
-        // The last step may have written little, but it has shown that nothing is left.
-        let paid = if has_merged { (tree.written().1 - before) / AMPLIFICATION } else { u64::MAX };
+        let is_done = self.attempt(|| tree.install(&mut compaction))?.is_some();
+        self.is_compaction_stuck.store(!is_done, Relaxed);
+        let paid = (tree.written().1 - before) / AMPLIFICATION;
         self.debt.store(self.debt.load(Relaxed).saturating_sub(paid), Relaxed);
         self.publish(&tree, false);
-        Ok(has_merged)
+        drop(tree);
+        // After the lock, because closing the replaced files makes the file system free their space.
+        compaction.close();
+        Ok(is_done)
     }
 
     /// Why checkpoints or compaction cannot write their tables at present.

@@ -1,35 +1,54 @@
-//! Rows in memory. A reader sees them as they were when it began, while the writer continues.
+//! Rows in memory. A reader sees them as they were when it began, while writers continue.
+//!
+//! The keys are divided into *leaves* with a lock each, so that different ranges are written and read in parallel. The list of
+//! leaves is locked exclusively only to split one.
 
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
-use std::ops::Bound::{Excluded, Included};
-use std::sync::{PoisonError, RwLock, RwLockReadGuard};
+use std::collections::VecDeque;
+use std::sync::RwLock;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use bytes::Bytes;
 
+use crate::lock::{lock_exclusive, lock_shared};
+use crate::storage::readers::{Readers, Sequence};
+use crate::storage::sorted::SortedMap;
+
 /// What a row costs in addition to its bytes.
 const ROW_OVERHEAD: u64 = 160;
-
-/// Numbers the changes.
-pub type Sequence = u64;
+/// A leaf with more rows is split. Tests reach the limit.
+const LEAF_ROWS_MAX: usize = if cfg!(debug_assertions) { 8 } else { 255 };
 
 /// The content of a row, or `None` if it is deleted.
 type Content = Option<Bytes>;
 
 /// Changed rows.
-#[derive(Default)]
-pub struct Memtable(RwLock<Table>);
+pub struct Memtable(RwLock<Leaves>);
+
+struct Leaves {
+    /// The first key of every leaf but the first.
+    borders: Vec<Bytes>,
+    leaves: Vec<RwLock<Leaf>>,
+}
 
 #[derive(Default)]
-struct Table {
-    rows: BTreeMap<Bytes, Versions>,
-    bytes: u64,
+struct Leaf {
+    rows: SortedMap<Versions>,
+    /// Deletions that hide nothing in older layers. They stay only while a view may need the contents before them.
+    spent: VecDeque<(Bytes, Sequence)>,
 }
 
 struct Versions {
     newest: (Sequence, Content),
     /// Those that a reader may still need, the oldest first.
     older: Vec<(Sequence, Content)>,
+}
+
+/// What a change has to consult and update besides its row.
+#[derive(Clone, Copy)]
+pub struct Bookkeeping<'a> {
+    pub readers: &'a Readers,
+    /// The size of the memtable.
+    pub bytes: &'a AtomicU64,
 }
 
 impl Versions {
@@ -39,63 +58,147 @@ impl Versions {
         }
         self.older[..self.older.partition_point(|(changed, _)| *changed <= sequence)].last().map(|(_, content)| content)
     }
+
+    /// Adds a version, drops those that no reader from `oldest` on can see, and returns their cost.
+    fn replace(&mut self, version: (Sequence, Content), oldest: Sequence) -> u64 {
+        let former = std::mem::replace(&mut self.newest, version);
+        if self.newest.0 <= oldest {
+            return cost(&former) + std::mem::take(&mut self.older).iter().map(cost).sum::<u64>();
+        }
+        self.older.push(former);
+        let unseen = self.older.partition_point(|(changed, _)| *changed <= oldest).saturating_sub(1);
+        self.older.drain(..unseen).map(|version| cost(&version)).sum()
+    }
 }
 
 fn cost((_, content): &(Sequence, Content)) -> u64 {
     content.as_ref().map_or(0, Bytes::len) as u64 + ROW_OVERHEAD
 }
 
-impl Memtable {
-    fn read(&self) -> RwLockReadGuard<'_, Table> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Changes a row, and returns the bytes of the table. Earlier contents are kept only if there are readers.
-    pub fn set(&self, key: Bytes, version: (Sequence, Content), has_readers: bool) -> u64 {
-        let Table { rows, bytes } = &mut *self.0.write().unwrap_or_else(PoisonError::into_inner);
-        *bytes += cost(&version);
-        match rows.entry(key) {
-            Entry::Vacant(entry) => {
-                *bytes += entry.key().len() as u64;
-                entry.insert(Versions { newest: version, older: Vec::new() });
+impl Leaf {
+    fn set(&mut self, key: Bytes, version: (Sequence, Content), books: Bookkeeping<'_>) {
+        let added = cost(&version);
+        match self.rows.search(&key) {
+            Err(place) => {
+                books.bytes.fetch_add(added + key.len() as u64, Relaxed);
+                self.rows.insert(place, key, Versions { newest: version, older: Vec::new() });
             }
-            Entry::Occupied(mut entry) => {
-                let Versions { newest, older } = entry.get_mut();
-                let former = std::mem::replace(newest, version);
-                if has_readers {
-                    older.push(former);
-                } else {
-                    *bytes -= cost(&former) + std::mem::take(older).iter().map(cost).sum::<u64>();
-                }
+            Ok(place) => {
+                let freed = self.rows.value_mut(place).replace(version, books.readers.oldest());
+                // The addition wraps around as well, so the size can shrink.
+                books.bytes.fetch_add(added.wrapping_sub(freed), Relaxed);
             }
         }
-        *bytes
     }
 
-    /// Forgets rows whose last changes are still these, and returns the bytes of the table. No reader may be older.
-    pub fn forget(&self, changes: Vec<(Bytes, Sequence)>) -> u64 {
-        let Table { rows, bytes } = &mut *self.0.write().unwrap_or_else(PoisonError::into_inner);
-        for (key, sequence) in changes {
-            if let Entry::Occupied(entry) = rows.entry(key)
-                && entry.get().newest.0 == sequence
+    /// Forgets the spent deletions that all views see. For these views, a missing row is the same.
+    fn forget_spent(&mut self, books: Bookkeeping<'_>) {
+        while self.spent.front().is_some_and(|(_, sequence)| *sequence <= books.readers.oldest()) {
+            if let Some((key, sequence)) = self.spent.pop_front()
+                && let Ok(place) = self.rows.search(&key)
+                && self.rows.value_mut(place).newest.0 == sequence
             {
-                let (key, Versions { newest, older }) = entry.remove_entry();
-                *bytes -= key.len() as u64 + cost(&newest) + older.iter().map(cost).sum::<u64>();
+                let (key, Versions { newest, older }) = self.rows.remove(place);
+                books.bytes.fetch_sub(key.len() as u64 + cost(&newest) + older.iter().map(cost).sum::<u64>(), Relaxed);
             }
         }
-        *bytes
+    }
+}
+
+impl Leaves {
+    fn place_of(&self, key: &[u8]) -> usize {
+        self.borders.partition_point(|border| **border <= *key)
+    }
+
+    /// Splits the leaf that has a key at that key, unless another writer has been faster.
+    fn split_at(&mut self, border: Bytes) {
+        let place = self.place_of(&border);
+        let mut leaf = lock_exclusive(&self.leaves[place]);
+        if leaf.rows.len() <= LEAF_ROWS_MAX {
+            return;
+        }
+        let (kept, moved) = std::mem::take(&mut leaf.spent).into_iter().partition(|(key, _)| *key < border);
+        leaf.spent = kept;
+        let next = Leaf { rows: leaf.rows.split_off(&border), spent: moved };
+        drop(leaf);
+        self.borders.insert(place, border);
+        self.leaves.insert(place + 1, RwLock::new(next));
+    }
+
+    /// Removes the empty leaves, which locks leave behind, so that scans need not visit them. The first leaf always stays.
+    fn remove_empty(&mut self) {
+        for place in (1..self.leaves.len()).rev() {
+            if self.leaves[place].get_mut().is_ok_and(|leaf| leaf.rows.is_empty()) {
+                self.leaves.remove(place);
+                self.borders.remove(place - 1);
+            }
+        }
+    }
+}
+
+impl Default for Memtable {
+    fn default() -> Memtable {
+        Memtable(RwLock::new(Leaves { borders: Vec::new(), leaves: vec![RwLock::default()] }))
+    }
+}
+
+impl Memtable {
+    /// Changes a row. Earlier contents are kept as far as readers may need them.
+    pub fn set(&self, key: Bytes, content: Content, books: Bookkeeping<'_>) {
+        self.change(key, books, |leaf, key| leaf.set(key, (books.readers.next_sequence(), content), books));
+    }
+
+    /// Deletes a row that no older layer has. The deletion itself is forgotten once no reader is older.
+    pub fn erase(&self, key: Bytes, books: Bookkeeping<'_>) {
+        self.change(key, books, |leaf, key| {
+            let sequence = books.readers.next_sequence();
+            leaf.spent.push_back((key.clone(), sequence));
+            leaf.set(key, (sequence, None), books);
+        });
+    }
+
+    fn change(&self, key: Bytes, books: Bookkeeping<'_>, change: impl FnOnce(&mut Leaf, Bytes)) {
+        let all = lock_shared(&self.0);
+        let place = all.place_of(&key);
+        let mut leaf = lock_exclusive(&all.leaves[place]);
+        change(&mut leaf, key);
+        leaf.forget_spent(books);
+        let rows = leaf.rows.len();
+        let middle = (rows > LEAF_ROWS_MAX).then(|| leaf.rows.entry(rows / 2).0.clone());
+        drop(leaf);
+        drop(all);
+        if let Some(middle) = middle {
+            lock_exclusive(&self.0).split_at(middle);
+        } else if rows == 0 && place > 0 {
+            lock_exclusive(&self.0).remove_empty();
+        }
+    }
+
+    /// Forgets the spent deletions in leaves that have not been changed since their last reader ended.
+    pub fn tidy(&self, books: Bookkeeping<'_>) {
+        for leaf in &lock_shared(&self.0).leaves {
+            lock_exclusive(leaf).forget_spent(books);
+        }
+        lock_exclusive(&self.0).remove_empty();
     }
 
     /// Takes over the newest contents of a later table. Those who read this one still see what they saw.
-    pub fn absorb(&self, later: &Memtable) {
-        for (key, versions) in &later.read().rows {
-            self.set(key.clone(), versions.newest.clone(), true);
+    pub fn absorb(&self, later: &Memtable, readers: &Readers) {
+        // The size of a frozen table is not kept up to date.
+        let books = Bookkeeping { readers, bytes: &AtomicU64::new(0) };
+        for leaf in &lock_shared(&later.0).leaves {
+            for (key, versions) in lock_shared(leaf).rows.range(&[], None) {
+                self.change(key.clone(), books, |leaf, key| leaf.set(key, versions.newest.clone(), books));
+            }
         }
     }
 
     /// A row as it was after a change. `None` if it had not been changed.
     pub fn get(&self, key: &[u8], sequence: Sequence) -> Option<Content> {
-        self.read().rows.get(key)?.at(sequence).cloned()
+        let all = lock_shared(&self.0);
+        let leaf = lock_shared(&all.leaves[all.place_of(key)]);
+        let (_, versions) = leaf.rows.entry(leaf.rows.search(key).ok()?);
+        versions.at(sequence).cloned()
     }
 
     /// The first or the last rows from `start` up to `end`, as they were after a change.
@@ -107,17 +210,52 @@ impl Memtable {
         sequence: Sequence,
         count: usize,
     ) -> Vec<(Bytes, Content)> {
+        let mut found = Vec::new();
         if start >= end {
-            return Vec::new();
+            return found;
         }
-        let table = self.read();
-        let rows = table.rows.range::<[u8], _>((Included(start), Excluded(end)));
-        let rows = rows.filter_map(|(key, versions)| Some((key.clone(), versions.at(sequence)?.clone())));
-        if reverse { rows.rev().take(count).collect() } else { rows.take(count).collect() }
+        let visible = |(key, versions): &(Bytes, Versions)| Some((key.clone(), versions.at(sequence)?.clone()));
+        let all = lock_shared(&self.0);
+        let mut place = all.place_of(if reverse { end } else { start });
+        loop {
+            let leaf = lock_shared(&all.leaves[place]);
+            let rows = leaf.rows.range(start, Some(end)).filter_map(visible);
+            let missing = count - found.len();
+            let next = if reverse {
+                found.extend(rows.rev().take(missing));
+                place.checked_sub(1).filter(|previous| *start < *all.borders[*previous])
+            } else {
+                found.extend(rows.take(missing));
+                all.borders.get(place).is_some_and(|border| **border < *end).then_some(place + 1)
+            };
+            match next {
+                Some(next) if found.len() < count => place = next,
+                Some(_) | None => return found,
+            }
+        }
     }
 
-    /// Passes the newest content of all rows to a function, in order.
-    pub fn with_newest<T>(&self, use_rows: impl FnOnce(&mut dyn Iterator<Item = (&[u8], Option<&[u8]>)>) -> T) -> T {
-        use_rows(&mut self.read().rows.iter().map(|(key, versions)| (&key[..], versions.newest.1.as_deref())))
+    /// Keys that divide the table into at most so many parts, with similar numbers of rows.
+    pub fn cuts(&self, parts: usize) -> Vec<Bytes> {
+        let all = lock_shared(&self.0);
+        let leaves_per_part = all.leaves.len().div_ceil(parts);
+        all.borders.iter().skip(leaves_per_part - 1).step_by(leaves_per_part).cloned().collect()
+    }
+
+    /// Passes the newest content of the rows from `start` up to `end` to a function, in order.
+    pub fn for_each_newest<E>(
+        &self,
+        start: &[u8],
+        end: Option<&[u8]>,
+        mut use_row: impl FnMut(&[u8], Option<&[u8]>) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let all = lock_shared(&self.0);
+        let last = end.map_or(all.borders.len(), |end| all.place_of(end));
+        for leaf in &all.leaves[all.place_of(start)..=last] {
+            for (key, versions) in lock_shared(leaf).rows.range(start, end) {
+                use_row(key, versions.newest.1.as_deref())?;
+            }
+        }
+        Ok(())
     }
 }

@@ -10,12 +10,15 @@
 //! store could replace these, so they are written twice.
 
 mod conversion;
+mod flush;
 mod layout;
 mod maintenance;
 mod memtable;
 pub mod meta;
+mod readers;
 mod room;
 mod rows;
+mod sorted;
 #[cfg(test)]
 mod tests;
 mod unusable;
@@ -23,41 +26,55 @@ mod view;
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed, Ordering::SeqCst};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed, Ordering::SeqCst};
+use std::sync::{Arc, Mutex, OnceLock, RwLock, RwLockReadGuard};
 
 use bytes::Bytes;
-use kontiki_lsm::{Error, Options, Tree, Version};
+use kontiki_lsm::{Error, Flush, Options, Tree, Version};
 use kontiki_txn::Fault;
 use kontiki_world::{Disk, DiskSpace, OpenMode};
 use tokio::sync::Notify;
 
 pub use self::layout::{Area, Layout, Piece, row_key};
-use self::memtable::Memtable;
+pub use self::maintenance::Conditions;
+use self::memtable::{Bookkeeping, Memtable};
+use self::readers::Readers;
 use self::room::Room;
 pub use self::room::margin_bytes;
 pub use self::rows::RangeRows;
 pub(crate) use self::unusable::foreign_log;
 pub use self::unusable::{REPLACE, Unusable};
-use self::view::Spent;
-pub use self::view::View;
+use self::view::Layers;
+pub use self::view::{View, would_block};
 use crate::codec::{decode, encode_after};
-use crate::lock::lock;
+use crate::lock::{lock, lock_exclusive, lock_shared};
 use crate::settings::Settings;
 
 /// The version of the rows (`docs/internals/formats/shards.md`).
 const FORMAT: u8 = 2;
-/// One step of compaction reads up to twice as much, and the next checkpoint may have to wait for it.
+/// One step of compaction reads up to twice as much.
 const PARTITION_BYTES_MAX: u64 = 32 << 20;
+/// A checkpoint of the usual size is written in so many parts, which can run in parallel.
+const FLUSH_PARTS: u64 = 8;
 
 /// Counts the tables in memory. Each checkpoint saves one.
 pub type Generation = u64;
 
 /// The rows of a store.
 pub struct Storage {
-    /// It is taken before `layers`, so nobody may make a checkpoint while holding a [`Writer`].
+    /// It is taken before `gate`, so nobody may make a checkpoint while holding a [`Writer`].
     tree: Mutex<Tree>,
-    layers: Mutex<Layers>,
+    /// Writers share it. Whoever needs a moment at which no writer is at work takes it exclusively.
+    gate: RwLock<()>,
+    /// It is taken after `gate`, and only for a moment.
+    layers: RwLock<Arc<Layers>>,
+    readers: Arc<Readers>,
+    /// The generation of the active table. It changes only while `gate` is held exclusively.
+    generation: AtomicU64,
+    /// The garbage that no checkpoint has yet.
+    discarded: Mutex<Vec<Piece>>,
+    /// The number of threads on which a checkpoint may write.
+    flush_threads: AtomicUsize,
     path: PathBuf,
     room: Room,
     checkpoint_bytes: u64,
@@ -89,20 +106,14 @@ pub struct Storage {
     pub has_work: Notify,
 }
 
-struct Layers {
-    /// What a reader sees now.
-    view: View,
-    /// The generation of the active table.
-    generation: Generation,
-    /// The garbage that no checkpoint has yet.
-    discarded: Vec<Piece>,
-    spent: Spent,
-}
-
 /// Changes rows. Readers and checkpoints see all changes of one writer, or none.
+///
+/// Writers run concurrently, so they must not use the same rows. Whoever changes a replica's rows holds that replica's lock.
+/// While a thread has a writer, it must not take another one or call [`Storage::view`].
 pub struct Writer<'s> {
     storage: &'s Storage,
-    layers: MutexGuard<'s, Layers>,
+    _gate: RwLockReadGuard<'s, ()>,
+    layers: Arc<Layers>,
 }
 
 /// What the tree keeps beside the rows.
@@ -153,12 +164,16 @@ impl Storage {
             }
         };
         let storage = Storage {
-            layers: Mutex::new(Layers {
-                view: View::new(Arc::clone(tree.version())),
-                generation: 1,
-                discarded: Vec::new(),
-                spent: Spent::default(),
-            }),
+            gate: RwLock::default(),
+            layers: RwLock::new(Arc::new(Layers {
+                active: Arc::default(),
+                frozen: None,
+                saved: Arc::clone(tree.version()),
+            })),
+            readers: Arc::default(),
+            generation: AtomicU64::new(1),
+            discarded: Mutex::default(),
+            flush_threads: AtomicUsize::new(1),
             live: AtomicU64::new(tree.version().totals().live_bytes),
             tree: Mutex::new(tree),
             path,
@@ -182,19 +197,37 @@ impl Storage {
         Ok((storage, next_area.is_none()))
     }
 
-    /// The rows as they are now.
-    pub fn view(&self) -> View {
-        lock(&self.layers).view.clone()
+    /// Lets checkpoints write on so many threads. Without this call, the storage starts no thread.
+    pub fn set_flush_threads(&self, threads: usize) {
+        self.flush_threads.store(threads, Relaxed);
     }
 
-    /// The part of them that is on the disk.
+    /// All rows as they are now. This waits for all writers, so requests use [`Storage::view_of_locked_range`].
+    pub fn view(&self) -> View {
+        let _no_writers = lock_exclusive(&self.gate);
+        self.view_of_locked_range()
+    }
+
+    /// The rows of a replica whose lock the caller holds. Other rows must not be read through this view, because their
+    /// writers may be at work.
+    pub fn view_of_locked_range(&self) -> View {
+        let layers = lock_shared(&self.layers);
+        View::new(Arc::clone(&layers), self.readers.pin())
+    }
+
+    /// The rows that are on the disk.
     pub fn saved(&self) -> Arc<Version> {
-        Arc::clone(&lock(&self.layers).view.saved)
+        Arc::clone(&lock_shared(&self.layers).saved)
     }
 
     /// Begins to change rows.
     pub fn writer(&self) -> Writer<'_> {
-        Writer { storage: self, layers: lock(&self.layers) }
+        let gate = lock_shared(&self.gate);
+        Writer { storage: self, _gate: gate, layers: Arc::clone(&lock_shared(&self.layers)) }
+    }
+
+    fn books(&self) -> Bookkeeping<'_> {
+        Bookkeeping { readers: &self.readers, bytes: &self.unsaved }
     }
 
     /// An area without rows.
@@ -207,7 +240,7 @@ impl Storage {
 
     /// The generation of the changes that are made now.
     pub fn generation(&self) -> Generation {
-        lock(&self.layers).generation
+        self.generation.load(SeqCst)
     }
 
     /// True if the changes of a generation are on the disk.
@@ -227,7 +260,7 @@ impl Storage {
 
     /// True if compaction does not know of some garbage before the next checkpoint.
     pub fn has_garbage(&self) -> bool {
-        !lock(&self.layers).discarded.is_empty()
+        !lock(&self.discarded).is_empty()
     }
 
     /// About how many bytes all rows have, saved or not. A change in memory counts in addition to the row that it replaces.
@@ -300,10 +333,10 @@ impl Storage {
         let (frozen, generation, discarded) = self.freeze();
         debug_assert!(!self.is_durable(generation), "checkpoints run one at a time, in the order of their generations");
         let before = tree.written().0;
-        let is_saved = self.attempt(|| frozen.with_newest(|rows| self.write(&mut tree, rows, &discarded)))?.is_some();
+        let is_saved = self.attempt(|| self.write_frozen(&mut tree, &frozen, &discarded))?.is_some();
         self.is_stuck.store(!is_saved, Relaxed);
         if !is_saved {
-            lock(&self.layers).discarded.extend(discarded);
+            lock(&self.discarded).extend(discarded);
             return Ok(false);
         }
         // Readers lose the frozen table and get the new version in one step, so they never miss a row.
@@ -313,15 +346,22 @@ impl Storage {
         self.checkpoints.fetch_add(1, Relaxed);
         self.debt.fetch_add(tree.written().0 - before, Relaxed);
         self.has_work.notify_one();
+        drop(tree); // before the frozen table, which takes a while to free
         Ok(true)
     }
 
     /// Writes sorted rows of a new area to the disk. False if there is no space for them. This blocks.
     pub fn save_apart(&self, rows: &[(Vec<u8>, Bytes)]) -> Result<bool, Fault> {
         let mut tree = lock(&self.tree);
-        let rows = || rows.iter().map(|(key, value)| (&key[..], Some(&value[..])));
+        let write = || {
+            let mut flush = tree.flush(&[]);
+            for (key, value) in rows {
+                flush.add(key, Some(value))?;
+            }
+            self.commit(flush)
+        };
         self.review_room();
-        if self.is_full() || self.attempt(|| self.write(&mut tree, &mut rows(), &[]))?.is_none() {
+        if self.is_full() || self.attempt(write)?.is_none() {
             return Ok(false);
         }
         self.publish(&tree, false);
@@ -329,16 +369,14 @@ impl Storage {
         Ok(true)
     }
 
-    fn write(
-        &self,
-        tree: &mut Tree,
-        rows: &mut dyn Iterator<Item = (&[u8], Option<&[u8]>)>,
-        discarded: &[Piece],
-    ) -> Result<(), Error> {
-        let mut flush = tree.flush(discarded);
-        for (key, value) in rows {
-            flush.add(key, value)?;
-        }
+    fn write_frozen(&self, tree: &mut Tree, frozen: &Memtable, discarded: &[Piece]) -> Result<(), Error> {
+        let parts = (self.frozen.load(Relaxed) * FLUSH_PARTS / self.checkpoint_bytes.max(1)).clamp(1, FLUSH_PARTS);
+        let mut flush = tree.flush_in_parts(discarded, &frozen.cuts(parts as usize));
+        flush::write_parts(frozen, flush.parts(), self.flush_threads.load(Relaxed))?;
+        self.commit(flush)
+    }
+
+    fn commit(&self, flush: Flush<'_>) -> Result<(), Error> {
         // This is read after the rows were made, so it is beyond every area that they use.
         flush.commit(note(self.next_area.load(SeqCst)))
     }
@@ -365,23 +403,32 @@ impl Storage {
         }
     }
 
+    /// Begins a new active table, and returns one with all changes that are not saved.
     fn freeze(&self) -> (Arc<Memtable>, Generation, Vec<Piece>) {
-        let mut layers = lock(&self.layers);
+        let _no_writers = lock_exclusive(&self.gate);
         self.frozen.fetch_add(self.unsaved_bytes(), SeqCst);
         self.unsaved.store(0, SeqCst);
-        layers.generation += 1;
-        layers.spent = Spent::default();
-        (layers.view.freeze(), layers.generation - 1, std::mem::take(&mut layers.discarded))
+        let mut current = lock_exclusive(&self.layers);
+        let layers = Arc::make_mut(&mut current);
+        let active = std::mem::take(&mut layers.active);
+        // The last checkpoint has found no space. Together with the deletions since then, it may need less.
+        if let Some(frozen) = &layers.frozen {
+            frozen.absorb(&active, &self.readers);
+        }
+        let frozen = Arc::clone(layers.frozen.get_or_insert(active));
+        (frozen, self.generation.fetch_add(1, SeqCst), std::mem::take(&mut lock(&self.discarded)))
     }
 
     /// Lets readers see the tree as it is now.
     fn publish(&self, tree: &Tree, has_frozen: bool) {
         self.live.store(tree.version().totals().live_bytes, SeqCst);
         *lock(&self.written) = tree.written();
-        let mut layers = lock(&self.layers);
-        let former = layers.view.clone();
-        layers.view.use_saved(Arc::clone(tree.version()), has_frozen);
-        drop(layers);
+        let mut current = lock_exclusive(&self.layers);
+        let former = Arc::clone(&current);
+        let layers = Arc::make_mut(&mut current);
+        layers.saved = Arc::clone(tree.version());
+        layers.frozen.take_if(|_| has_frozen);
+        drop(current);
         drop(former); // after the lock, because this may free a whole table, and close files
     }
 }
@@ -390,29 +437,31 @@ impl Writer<'_> {
     /// Sets or deletes a row.
     pub fn set(&mut self, key: Vec<u8>, value: Option<Bytes>) {
         self.storage.changed.fetch_add((key.len() + value.as_ref().map_or(0, Bytes::len)) as u64, Relaxed);
-        let bytes = self.layers.view.set(key.into(), value);
-        self.storage.unsaved.store(bytes, Relaxed);
+        self.layers.active.set(key.into(), value, self.storage.books());
     }
 
     /// Deletes a row that was probably set a moment ago, such as a lock. Scans then need not pass over its deletion.
     pub fn erase(&mut self, key: Vec<u8>) {
-        let Layers { view, spent, .. } = &mut *self.layers;
-        self.storage.unsaved.store(view.erase(key.into(), spent), Relaxed);
+        if self.layers.may_have_below(&key) {
+            self.layers.active.set(key.into(), None, self.storage.books());
+        } else {
+            self.layers.active.erase(key.into(), self.storage.books());
+        }
     }
 
     /// Declares rows to be garbage. Their keys must never be used again.
     pub fn discard(&mut self, pieces: impl IntoIterator<Item = Piece>) {
-        self.layers.discarded.extend(pieces);
+        lock(&self.storage.discarded).extend(pieces);
     }
 
-    /// The rows with all changes so far.
-    pub fn view(&self) -> &View {
-        &self.layers.view
+    /// The rows of the replica that is being changed, with all changes so far.
+    pub fn view(&self) -> View {
+        View::new(Arc::clone(&self.layers), self.storage.readers.pin())
     }
 
     /// The generation of these changes.
     pub fn generation(&self) -> Generation {
-        self.layers.generation
+        self.storage.generation()
     }
 
     /// An area without rows.

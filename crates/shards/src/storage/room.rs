@@ -29,6 +29,8 @@ pub struct Room {
     reserve_bytes_max: u64,
     /// Bytes that the reserve has.
     reserved: AtomicU64,
+    /// Held while the size of the reserve is decided and changed.
+    resizing: Mutex<()>,
     space: Mutex<Option<DiskSpace>>,
     /// The disk is full when so many bytes have been changed since the start.
     full_at: AtomicU64,
@@ -53,6 +55,7 @@ impl Room {
             path: dir.join("reserve"),
             reserve_bytes_max,
             reserved: AtomicU64::new(0),
+            resizing: Mutex::default(),
             space: Mutex::default(),
             full_at: AtomicU64::new(u64::MAX),
         }
@@ -73,8 +76,14 @@ impl Room {
         self.space().map_or(u64::MAX, |space| space.available + self.reserved.load(Relaxed))
     }
 
+    /// True if so many bytes could be written at the last review without touching the margin.
+    pub fn has_spare(&self, bytes: u64) -> bool {
+        self.space().is_none_or(|space| space.available.saturating_sub(margin_bytes(space.capacity)) >= bytes)
+    }
+
     /// Looks at the disk, and gives the reserve its size. This blocks.
     pub fn review(&self, demand: Demand) {
+        let _resizing = lock(&self.resizing);
         // In steps, so that the file seldom changes. A small store needs little to delete all that it has.
         let wanted = demand.data.next_power_of_two().min(self.reserve_bytes_max).max(RESERVE_BYTES_MIN);
         let reserved = self.reserved.load(Relaxed);
@@ -100,6 +109,7 @@ impl Room {
 
     /// A write has found no space. True if there was a reserve to give up for it. This blocks.
     pub fn give_up_reserve(&self) -> bool {
+        let _resizing = lock(&self.resizing);
         self.full_at.store(0, Relaxed);
         let had_some = self.reserved.load(Relaxed) > 0 && self.resize(0).is_ok();
         *lock(&self.space) = self.disk.space(&self.dir);

@@ -19,7 +19,13 @@ fn open_on(disk: impl Disk + 'static) -> Result<Storage, Unusable> {
 }
 
 fn compact(storage: &Storage) {
-    while storage.maintain(true, false).unwrap() {}
+    let conditions = Conditions { is_idle: true, is_log_full: false, may_compact: true };
+    while let Some(compaction) = storage.maintain(conditions).unwrap() {
+        let Some(compaction) = storage.merge(compaction).unwrap() else { return };
+        if !storage.install(compaction).unwrap() {
+            return;
+        }
+    }
 }
 
 fn noise(random: &mut Random, bytes: usize) -> Bytes {
@@ -93,6 +99,81 @@ fn views_show_one_moment_whatever_happens_later() {
             kept.iter().for_each(|(rows, model)| compare(rows, model, random));
         }
     }
+}
+
+#[test]
+fn a_writer_holds_up_neither_writers_nor_readers_of_other_ranges() {
+    let storage = open(&SimDisk::new(1));
+    let row = row_key(storage.new_area().unwrap(), Column::Plain, b"key");
+    let (sender, found) = std::sync::mpsc::channel();
+    std::thread::scope(|scope| {
+        let _other_range = storage.writer();
+        scope.spawn(|| {
+            storage.writer().set(row.clone(), Some("value".into()));
+            sender.send(storage.view_of_locked_range().get(&row)).unwrap();
+        });
+        assert_eq!(found.recv_timeout(std::time::Duration::from_secs(30)), Ok(Ok(Some("value".into()))));
+    });
+}
+
+#[test]
+fn concurrent_writers_are_atomic_for_views_and_checkpoints() {
+    const ROWS: u8 = 40;
+    let disk = SimDisk::new(1);
+    let storage = &open(&disk);
+    storage.set_flush_threads(3);
+    let areas = [(); 4].map(|()| storage.new_area().unwrap());
+    // Each round overwrites all rows of its area, and replaces the lock of the round before.
+    let round_of = |rows: Vec<(Bytes, Bytes)>| {
+        let round = rows.first()?.1[0];
+        assert_eq!(rows.len(), usize::from(ROWS) + 1);
+        assert!(rows.iter().all(|(_, value)| value[0] == round));
+        Some(round)
+    };
+    let round_in = |view: &View, area: Area| round_of(view.scan(area.all(), false).map(Result::unwrap).collect());
+    let write = |area| {
+        for round in 1..=120 {
+            let before = storage.view_of_locked_range();
+            let mut writer = storage.writer();
+            writer.erase(row_key(area, Column::Lock, &[round - 1]));
+            for number in 0..ROWS {
+                writer.set(row_key(area, Column::Plain, &[number]), Some(vec![round; 3_000].into()));
+            }
+            writer.set(row_key(area, Column::Lock, &[round]), Some(vec![round].into()));
+            drop(writer);
+            assert_eq!(round_in(&before, area).unwrap_or(0), round - 1);
+        }
+    };
+    std::thread::scope(|scope| {
+        let writers = areas.map(|area| scope.spawn(move || write(area)));
+        while !writers.iter().all(std::thread::ScopedJoinHandle::is_finished) {
+            assert!(storage.save_all().unwrap());
+            scope.spawn(|| compact(storage));
+            let saved = storage.saved();
+            let view = storage.view();
+            for area in areas {
+                let durable = round_of(saved.scan(area.all(), false, true).map(Result::unwrap).collect());
+                assert!(durable <= round_in(&view, area));
+            }
+        }
+    });
+    assert!(storage.save_all().unwrap());
+    disk.crash();
+    let view = open(&disk).view();
+    assert_eq!(areas.map(|area| round_in(&view, area)), [Some(120); 4]);
+}
+
+#[test]
+fn overlapping_readers_do_not_make_a_hot_row_fill_the_memtable() {
+    let storage = open(&SimDisk::new(1));
+    let row = row_key(storage.new_area().unwrap(), Column::Plain, b"hot");
+    let mut readers = std::collections::VecDeque::new();
+    for _ in 0..1_000 {
+        readers.push_front(storage.view());
+        readers.truncate(3);
+        storage.writer().set(row.clone(), Some(vec![0; 1_000].into()));
+    }
+    assert!(storage.unsaved_bytes() < 10_000, "{}", storage.unsaved_bytes());
 }
 
 #[test]

@@ -37,7 +37,7 @@ impl Unusable {
             Error::Full { .. } => {
                 format!("{error}: {}", kontiki_world::remedy(&std::io::ErrorKind::StorageFull.into()))
             }
-            Error::Format { .. } | Error::Io { .. } => error.to_string(),
+            Error::Format { .. } | Error::Io { .. } | Error::WouldBlock => error.to_string(),
         };
         Unusable { reason, damaged: matches!(error, Error::Damaged { .. }) }
     }

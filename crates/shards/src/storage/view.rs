@@ -1,99 +1,73 @@
 //! All rows of a store at one moment: the active table in memory, the one that is being saved, and the tree on the disk.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kontiki_lsm::{Damage, Version};
+use kontiki_lsm::{Access, Damage, Error, Version};
 use kontiki_txn::Fault;
 
 use crate::storage::layout::Piece;
-use crate::storage::memtable::{Memtable, Sequence};
+use crate::storage::memtable::Memtable;
+use crate::storage::readers::{Pin, Sequence};
 
 /// A scan takes rows from memory in portions. They begin small, because many scans need only one row.
 const PORTION_MIN: usize = 2;
 const PORTION_MAX: usize = 128;
-const SPENT_BATCH: usize = if cfg!(debug_assertions) { 2 } else { 16 };
 
-/// All rows of a store at one moment.
+/// The places where rows are. A new set replaces this one after each step of a checkpoint or a compaction.
+#[derive(Clone)]
+pub(super) struct Layers {
+    pub active: Arc<Memtable>,
+    pub frozen: Option<Arc<Memtable>>,
+    pub saved: Arc<Version>,
+}
+
+impl Layers {
+    /// False if a row is certainly in no layer below the active table.
+    pub fn may_have_below(&self, key: &[u8]) -> bool {
+        match self.frozen.as_ref().and_then(|frozen| frozen.get(key, Sequence::MAX)) {
+            Some(content) => content.is_some(),
+            None => !matches!(self.saved.get(key), Ok(None)),
+        }
+    }
+}
+
+/// The rows of a store at one moment.
 #[derive(Clone)]
 pub struct View {
-    active: Arc<Memtable>,
-    sequence: Sequence,
-    /// Shared by the views that were taken between two batches of [`Spent`].
-    period: Arc<()>,
-    frozen: Option<Arc<Memtable>>,
-    pub(super) saved: Arc<Version>,
+    pub(super) layers: Arc<Layers>,
+    pin: Pin,
+    /// If false, a read that needs the disk fails with a fault for which [`would_block`] is true.
+    pub may_block: bool,
 }
-
-/// Deletions in the active table that hide nothing below it. They stay while a view may need the rows before them.
-#[derive(Default)]
-pub(super) struct Spent {
-    /// The oldest first, each with the period in which it was made.
-    batches: VecDeque<(Arc<()>, Batch)>,
-    open: Batch,
-}
-
-type Batch = Vec<(Bytes, Sequence)>;
 
 impl View {
-    pub(super) fn new(saved: Arc<Version>) -> View {
-        View { active: Arc::default(), sequence: 0, period: Arc::default(), frozen: None, saved }
-    }
-
-    /// Changes a row of the storage's own view, and returns the bytes of the active table.
-    pub(super) fn set(&mut self, key: Bytes, value: Option<Bytes>) -> u64 {
-        self.sequence += 1;
-        self.active.set(key, (self.sequence, value), Arc::strong_count(&self.active) > 1)
-    }
-
-    /// Like [`View::set`] for a deletion. If the row was only in the active table, the deletion leaves that, too.
-    pub(super) fn erase(&mut self, key: Bytes, spent: &mut Spent) -> u64 {
-        let below = self.frozen.as_ref().and_then(|frozen| frozen.get(&key, self.sequence));
-        let is_below = below.map_or_else(|| !matches!(self.saved.get(&key), Ok(None)), |row| row.is_some());
-        let mut bytes = self.set(key.clone(), None);
-        if !is_below {
-            spent.open.push((key, self.sequence));
-        }
-        if spent.open.len() >= SPENT_BATCH {
-            spent.batches.push_back((std::mem::take(&mut self.period), std::mem::take(&mut spent.open)));
-        }
-        // Views of later periods see these deletions, so for them a missing row is the same.
-        while spent.batches.front().is_some_and(|(period, _)| Arc::strong_count(period) == 1) {
-            bytes = self.active.forget(spent.batches.pop_front().map(|(_, batch)| batch).unwrap_or_default());
-        }
-        bytes
-    }
-
-    /// Begins a new active table, and returns one with all changes that are not saved.
-    pub(super) fn freeze(&mut self) -> Arc<Memtable> {
-        let active = std::mem::take(&mut self.active);
-        // The last checkpoint has found no space. Together with the deletions since then, it may need less.
-        if let Some(frozen) = &self.frozen {
-            frozen.absorb(&active);
-        }
-        Arc::clone(self.frozen.get_or_insert(active))
-    }
-
-    pub(super) fn use_saved(&mut self, saved: Arc<Version>, has_frozen: bool) {
-        self.saved = saved;
-        self.frozen.take_if(|_| has_frozen);
+    pub(super) fn new(layers: Arc<Layers>, pin: Pin) -> View {
+        View { layers, pin, may_block: true }
     }
 
     /// The blocks that are known to be damaged.
     pub fn damage(&self) -> Vec<Damage> {
-        self.saved.damage()
+        self.layers.saved.damage()
     }
 
     /// One row.
     pub fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Fault> {
-        let in_memory = self.tables().find_map(|table| table.get(key, self.sequence));
-        in_memory.map_or_else(|| self.saved.get(key).map_err(fault), Ok)
+        let in_memory = self.tables().find_map(|table| table.get(key, self.pin.sequence));
+        in_memory.map_or_else(|| self.layers.saved.get_with(key, self.access(true)).map_err(fault), Ok)
+    }
+
+    fn access(&self, fills_cache: bool) -> Access {
+        match (self.may_block, fills_cache) {
+            (false, _) => Access::MemoryOnly,
+            (true, true) => Access::Cached,
+            (true, false) => Access::Once,
+        }
     }
 
     /// The tables in memory, the newest first.
     fn tables(&self) -> impl Iterator<Item = &Memtable> {
-        [Some(&*self.active), self.frozen.as_deref()].into_iter().flatten()
+        [Some(&*self.layers.active), self.layers.frozen.as_deref()].into_iter().flatten()
     }
 
     /// The rows of a piece, in ascending or descending order.
@@ -102,43 +76,48 @@ impl View {
     }
 
     pub(super) fn read(&self, piece: Piece, reverse: bool, fills_cache: bool) -> Scan<'_> {
-        let cursor = |table| Cursor { table, rest: Some(piece.clone()), rows: Vec::new(), portion: PORTION_MIN };
-        let cursors = self.tables().map(cursor).collect();
+        let cursor = |table| Cursor { table, bound: None, rows: Vec::new(), portion: PORTION_MIN };
+        let cursors = [cursor(Some(&*self.layers.active)), cursor(self.layers.frozen.as_deref())];
         Scan {
-            sequence: self.sequence,
+            sequence: self.pin.sequence,
             reverse,
             cursors,
-            file: self.saved.scan(piece, reverse, fills_cache),
+            file: self.layers.saved.scan_with(piece, reverse, self.access(fills_cache)),
             from_file: None,
         }
     }
 }
 
-pub(super) fn fault(error: kontiki_lsm::Error) -> Fault {
+pub(super) fn fault(error: Error) -> Fault {
     Fault(error.to_string())
+}
+
+/// True if a read has failed only because its view may not block.
+pub fn would_block(failure: &Fault) -> bool {
+    // The rules of transactions pass on nothing but this text.
+    *failure == fault(Error::WouldBlock)
 }
 
 /// The position of a scan in a table in memory.
 struct Cursor<'v> {
-    table: &'v Memtable,
-    /// What has not been read. `None` at the end.
-    rest: Option<Piece>,
+    /// `None` if nothing is left to read.
+    table: Option<&'v Memtable>,
+    /// After the first portion: the start of the unread keys, or their end in a reverse scan.
+    bound: Option<Vec<u8>>,
     /// What has been read, the next row last.
     rows: Vec<(Bytes, Option<Bytes>)>,
     portion: usize,
 }
 
 impl Cursor<'_> {
-    fn fill(&mut self, sequence: Sequence, reverse: bool) {
-        let Some(mut rest) = self.rest.take_if(|_| self.rows.is_empty()) else { return };
-        self.rows = self.table.some(&rest.start, &rest.end, reverse, sequence, self.portion);
-        if let Some((last, _)) = self.rows.get(self.portion - 1) {
-            if reverse {
-                rest.end = last.to_vec();
-            } else {
-                rest.start = [last, &[0][..]].concat();
-            }
-            self.rest = Some(rest);
+    fn fill(&mut self, piece: &Piece, sequence: Sequence, reverse: bool) {
+        let Some(table) = self.table.filter(|_| self.rows.is_empty()) else { return };
+        let start = self.bound.as_ref().filter(|_| !reverse).unwrap_or(&piece.start);
+        let end = self.bound.as_ref().filter(|_| reverse).unwrap_or(&piece.end);
+        self.rows = table.some(start, end, reverse, sequence, self.portion);
+        match self.rows.get(self.portion - 1) {
+            Some((last, _)) => self.bound = Some(if reverse { last.to_vec() } else { [last, &[0][..]].concat() }),
+            None => self.table = None,
         }
         self.rows.reverse();
         self.portion = (self.portion * 4).min(PORTION_MAX);
@@ -149,7 +128,8 @@ impl Cursor<'_> {
 pub struct Scan<'v> {
     sequence: Sequence,
     reverse: bool,
-    cursors: Vec<Cursor<'v>>,
+    /// The newer table first.
+    cursors: [Cursor<'v>; 2],
     file: kontiki_lsm::Scan<'v>,
     from_file: Option<(Bytes, Bytes)>,
 }
@@ -165,22 +145,22 @@ impl Iterator for Scan<'_> {
                     Err(error) => return Some(Err(fault(error))),
                 }
             }
-            self.cursors.iter_mut().for_each(|cursor| cursor.fill(self.sequence, self.reverse));
-            let keys = self.cursors.iter().filter_map(|cursor| cursor.rows.last()).map(|(key, _)| key);
-            let Some(key) = (if self.reverse { keys.max() } else { keys.min() }) else {
+            self.cursors.iter_mut().for_each(|cursor| cursor.fill(self.file.span(), self.sequence, self.reverse));
+            let precedes = |one: &Bytes, other: &Bytes| if self.reverse { one > other } else { one < other };
+            let heads =
+                self.cursors.iter().enumerate().filter_map(|(place, cursor)| Some((place, &cursor.rows.last()?.0)));
+            let Some((place, key)) =
+                heads.reduce(|newer, older| if precedes(older.1, newer.1) { older } else { newer })
+            else {
                 return self.from_file.take().map(Ok);
             };
-            let is_first = |(other, _): &mut (Bytes, Bytes)| if self.reverse { *other > *key } else { *other < *key };
-            if let Some(row) = self.from_file.take_if(is_first) {
+            if let Some(row) = self.from_file.take_if(|(other, _)| precedes(other, key)) {
                 return Some(Ok(row));
             }
-            let key = key.clone();
+            let (key, newest) = self.cursors[place].rows.pop()?;
             self.from_file.take_if(|(other, _)| *other == key);
-            let mut newest = None;
-            for cursor in self.cursors.iter_mut().rev() {
-                if let Some((_, content)) = cursor.rows.pop_if(|(other, _)| *other == key) {
-                    newest = content;
-                }
+            for older in &mut self.cursors[place + 1..] {
+                older.rows.pop_if(|(other, _)| *other == key);
             }
             if let Some(value) = newest {
                 return Some(Ok((key, value)));

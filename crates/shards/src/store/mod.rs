@@ -27,6 +27,7 @@ use crate::api::{
 };
 use crate::client::Client;
 use crate::machine::Machine;
+use crate::pool::Pools;
 use crate::replica::Replica;
 use crate::serve::core::Core;
 use crate::settings::Settings;
@@ -294,6 +295,21 @@ impl Store {
     pub fn stop(&self) {
         self.0.inbox.close();
         self.0.ranges().iter().chain([&self.0.placement]).for_each(|replica| replica.close("the store is stopping"));
+    }
+
+    /// Starts the threads for compaction and for disk reads.
+    pub(crate) fn start_pools(&self) -> std::io::Result<()> {
+        let pools = Pools::start(kontiki_world::cores())?;
+        self.0.storage.set_flush_threads(pools.compaction.threads_max);
+        self.0.pools.get_or_init(|| pools);
+        Ok(())
+    }
+
+    /// Waits until these threads no longer use the data directory.
+    pub(crate) fn stop_pools(&self) {
+        if let Some(pools) = self.0.pools.get() {
+            pools.stop();
+        }
     }
 
     /// The replicas here that have a state, without that of placement.

@@ -112,7 +112,7 @@ fn look(core: &Core, replica: &Arc<Replica>, now: Timestamp) -> Option<Candidate
     let claim = Claim { range: replica.id, term: context.term, epoch: record.bounds.epoch, resolved: state.resolved() };
     let is_settled = state.is_settled && !record.configuration.is_joint();
     let known = state.resolved_by_locks.filter(|(known, _)| *known == index);
-    let rows = known.is_none().then(|| record.rows(core.storage.view()));
+    let rows = known.is_none().then(|| record.rows(core.storage.view_of_locked_range()));
     drop(state);
     let mut by_locks = known.map_or(Timestamp::ZERO, |(_, by_locks)| by_locks);
     if let Some(rows) = rows {

@@ -181,3 +181,21 @@ async fn a_store_that_was_copied_in_two_passes_has_exactly_its_last_keys() {
     assert!(!has_segment(1) && !is_damaged(&cluster, StoreId(1)));
     until("stale tables are removed", async || copied_tables.iter().any(|(path, _)| !path.exists())).await;
 }
+
+#[tokio::test]
+async fn small_and_large_reads_of_uncached_rows_return_all_of_them() {
+    let settings = Settings { cache_bytes: 1 << 20, range_bytes: 64 << 20, ..settings() };
+    let mut cluster = Cluster::start(1, settings).await;
+    // Blocks of more than a megabyte are always left to the reader threads.
+    let large: Bytes = (0..600).map(value).collect::<Vec<_>>().concat().into();
+    for number in 0..5 {
+        cluster.raw.put(key(number), large.clone()).await.unwrap();
+    }
+    let store = cluster.stores.ids()[0];
+    cluster.stores.stop(store).await;
+    cluster.stores.restart(store).await.unwrap();
+    for count in [1, 5] {
+        let expected: Vec<_> = (0..count).map(|number| (key(number), large.clone())).collect();
+        assert!(cluster.raw.scan(Span::default(), count).await.unwrap() == expected);
+    }
+}

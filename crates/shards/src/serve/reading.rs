@@ -1,0 +1,73 @@
+//! Keeps disk reads off the tasks of requests.
+//!
+//! Many requests share a task, so one that waited for the disk would hold up the others. A request therefore first runs against
+//! memory alone: the memtables, the block cache and the operating system's page cache. If a block is in none of them, the
+//! request starts again on a reader thread. Both attempts use the same view and have no side effects.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kontiki_txn::Fault;
+use kontiki_world::before;
+
+use crate::api::{Error, RESPONSE_BYTES_MAX};
+use crate::serve::budget::Budgeted;
+use crate::serve::core::Core;
+use crate::storage::would_block;
+
+/// There are many reader threads, so only a few of them at a time may collect more bytes than this.
+const SMALL_READ_BYTES: usize = 4 << 20;
+
+impl Core {
+    /// Works out a request from rows, and never blocks the caller's thread on the disk.
+    pub(super) async fn read_rows<R, T>(
+        &self,
+        mut source: Budgeted,
+        deadline: Duration,
+        request: &R,
+        work: impl Fn(&Budgeted, &R) -> Result<T, Fault> + Send + Sync + 'static,
+    ) -> Result<T, Error>
+    where
+        R: Clone + Send + Sync + 'static,
+        T: Send + 'static,
+    {
+        source.rows.view.may_block = false;
+        match work(&source, request) {
+            Err(fault) if would_block(&fault) => {}
+            outcome => return outcome.map_err(|fault| source.explain(self, fault)),
+        }
+        source.rows.view.may_block = true;
+        let request = request.clone();
+        Box::pin(self.read_from_disk(source, deadline, move |source| work(source, &request))).await
+    }
+
+    /// Reads rows on a reader thread. A store without threads reads them at once.
+    pub(super) async fn read_from_disk<T: Send + 'static>(
+        &self,
+        mut source: Budgeted,
+        deadline: Duration,
+        work: impl Fn(&Budgeted) -> Result<T, Fault> + Send + Sync + 'static,
+    ) -> Result<T, Error> {
+        let Some(pools) = self.pools.get() else {
+            source.restart(RESPONSE_BYTES_MAX);
+            return work(&source).map_err(|fault| source.explain(self, fault));
+        };
+        let work = Arc::new(work);
+        let attempt = |mut source: Budgeted, bytes_max| {
+            let work = Arc::clone(&work);
+            source.restart(bytes_max);
+            pools.reads.run(move || (work(&source), source))
+        };
+        let attempts = async {
+            let (outcome, source) = attempt(source, SMALL_READ_BYTES).await?;
+            if !source.is_exceeded() {
+                return Some((outcome, source));
+            }
+            let _permit = self.large_reads.acquire().await.ok()?;
+            attempt(source, RESPONSE_BYTES_MAX).await
+        };
+        let late = || Error::Unavailable(format!("timed out waiting for store {} to read from its disk", self.id()));
+        let (outcome, source) = before(&*self.clock, deadline, attempts).await.ok_or_else(late)?.ok_or(Error::Busy)?;
+        outcome.map_err(|fault| source.explain(self, fault))
+    }
+}
