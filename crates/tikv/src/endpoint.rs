@@ -54,14 +54,17 @@ pub(crate) fn connection_settings(limits: Limits) -> Settings {
     }
 }
 
-impl Service for Server {
+/// The server, in a form that the tasks of its calls can share.
+pub(crate) struct Endpoint(pub(crate) Arc<Server>);
+
+impl Service for Endpoint {
     fn calls<'a>(&'a self, arrival: &'a Arrival) -> Box<dyn Calls + 'a> {
-        let share = Arc::new(Share::of(&self.budget, Relay::new(self.connector.clone())));
+        let share = Arc::new(Share::of(&self.0.budget, Relay::new(self.0.connector.clone())));
         // The runtime's limit for one turn of a task would make it poll all other calls in vain. Their work is limited
         // anyway, by what the connection has read.
         calls(move |request, respond| {
             tokio::task::unconstrained(call::serve(
-                self,
+                &self.0,
                 Arc::clone(&share),
                 arrival.common_name.clone(),
                 request,
@@ -79,7 +82,7 @@ impl Service for Server {
             }
             let caller = Caller::new(arrival.common_name.clone(), &head.headers);
             let response = match tokio::time::timeout(READ_TIMEOUT, read_body(body)).await {
-                Ok(Ok(body)) => web::respond(self, &caller, Request::from_parts(head, body)).await,
+                Ok(Ok(body)) => web::respond(&self.0, &caller, Request::from_parts(head, body)).await,
                 Ok(Err(status)) => bad_body(status),
                 Err(_) => bad_body(StatusCode::REQUEST_TIMEOUT),
             };

@@ -10,7 +10,7 @@ use kontiki_shards::{Store, Waiting};
 use kontiki_tls::{Acceptor, Connector};
 use tokio::sync::watch;
 
-use crate::endpoint::{self, LIMITS};
+use crate::endpoint::{self, Endpoint, LIMITS};
 use crate::shared::Server;
 use crate::waiting::{self, WaitingStore};
 
@@ -58,14 +58,14 @@ pub async fn serve_with_limits(
 #[inline(never)]
 fn begin(store: Store, options: ServerOptions, limits: Limits) -> io::Result<Serving> {
     let mut serving = Serving::default();
-    let server = Box::new(Server::new(store, options.tls.clone(), options.connector, options.console, &serving));
+    let server = Arc::new(Server::new(store, options.tls.clone(), options.connector, options.console, &serving));
     serving.run(server.store.tend(server.client.clone()));
     #[cfg(feature = "console")]
     if server.console {
         serving.run(Box::pin(crate::web::console::record(server.store.clone(), Arc::clone(&server.timeline))));
     }
     let listener = Listener { socket: ListenSocket::Tcp(options.listener), tls: options.tls };
-    serving.listen(listener, endpoint::connection_settings(limits), Arc::default(), server)?;
+    serving.listen(listener, endpoint::connection_settings(limits), Arc::default(), Box::new(Endpoint(server)))?;
     Ok(serving)
 }
 

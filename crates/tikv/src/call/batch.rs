@@ -11,7 +11,8 @@ use prost::Message as _;
 use tonic::Status;
 
 use crate::access::Caller;
-use crate::call::command::{self, Answered};
+use crate::call::command::{self, Answered, Command};
+use crate::call::spread::{self, Spread};
 use crate::grpc::{self, Frame, Message, MessageReader, ResponseStream};
 use crate::services;
 use crate::shared::{OpenRequests, Server, Share};
@@ -20,11 +21,13 @@ use crate::shared::{OpenRequests, Server, Share};
 const OPEN_MAX: usize = 4096;
 /// A message of responses is closed when it has this many bytes.
 const MESSAGE_BYTES: usize = 1 << 20;
+/// A longer response ends its message, so that it can be sent without being copied.
+const COPIED_BYTES_MAX: usize = 16 << 10;
 
 /// Serves the stream until the client ends it or the server stops. Requests that have begun are still answered.
 pub(super) async fn serve(
-    server: &Server,
-    share: &Share,
+    server: &Arc<Server>,
+    share: &Arc<Share>,
     caller: &Caller,
     incoming: &mut MessageReader,
     outgoing: &mut ResponseStream,
@@ -34,6 +37,7 @@ pub(super) async fn serve(
     let mut waiting = Vec::new().into_iter().zip(Vec::new());
     let mut charge = None;
     let mut running = FuturesUnordered::new();
+    let mut spread = Spread::new(server, share, caller);
     let mut ready = VecDeque::new();
     let mut end: Option<Result<(), Status>> = None;
     let mut counted = OpenRequests::of(share);
@@ -42,9 +46,14 @@ pub(super) async fn serve(
         if end.is_none() && stop.as_mut().poll(context).is_ready() {
             end = Some(Err(services::stopping()));
         }
-        while end.is_none() && may_grow(running.len() + ready.len()) {
+        while end.is_none() && may_grow(running.len() + spread.open + ready.len()) {
             if let Some((id, request)) = waiting.next() {
-                running.push(command::run(server, share, caller, id, request, charge.clone()));
+                let command = Command { id, message: request, charge: charge.clone() };
+                if spread::is_worthwhile(server, share) {
+                    spread.push(command);
+                } else {
+                    running.push(command::run(server, share, caller, command));
+                }
                 continue;
             }
             charge = None;
@@ -57,21 +66,23 @@ pub(super) async fn serve(
                 Err(status) => end = Some(Err(status)),
             }
         }
-        let was_full = !may_grow(running.len() + ready.len());
+        let was_full = !may_grow(running.len() + spread.open + ready.len());
         // Requests go on while the client does not read, because others may be waiting for their keys.
+        spread.advance(context, |answered| ready.push_back(answered))?;
         while let Poll::Ready(Some(answered)) = running.poll_next_unpin(context) {
             ready.push_back(answered);
         }
         while !ready.is_empty() && outgoing.poll_ready(context)?.is_ready() {
-            outgoing.send(pack(server, &mut ready).finish()?)?;
+            send_some(server, &mut ready, outgoing)?;
         }
         if running.is_empty()
+            && spread.open == 0
             && ready.is_empty()
             && let Some(end) = end.take()
         {
             return Poll::Ready(end);
         }
-        if may_grow(running.len() + ready.len()) && was_full {
+        if may_grow(running.len() + spread.open + ready.len()) && was_full {
             context.waker().wake_by_ref();
         }
         Poll::Pending
@@ -90,25 +101,32 @@ fn unpack(message: Message) -> Result<(BatchCommandsRequest, Option<Arc<grpc::Ch
     Ok((batch, message.charge.map(Arc::new)))
 }
 
-/// Takes the first responses, and makes a `BatchCommandsResponse` of them.
-fn pack(server: &Server, ready: &mut VecDeque<Answered>) -> Frame {
+/// Sends the first responses as one `BatchCommandsResponse`.
+fn send_some(server: &Server, ready: &mut VecDeque<Answered>, outgoing: &mut ResponseStream) -> Result<(), Status> {
+    let mut head = BatchCommandsResponse::default();
+    let mut copied = 0;
     let mut bytes = 0;
-    let fits = |answered: &&Answered| {
-        let has_room = bytes < MESSAGE_BYTES;
-        bytes += if has_room { answered.bytes_max() } else { 0 };
-        has_room
-    };
-    let count = ready.iter().take_while(fits).count();
-    let mut frame = Frame::with_capacity(bytes);
-    let mut rest = BatchCommandsResponse { request_ids: Vec::with_capacity(count), ..Default::default() };
-    for answered in ready.drain(..count) {
-        rest.request_ids.push(answered.id);
+    for answered in &*ready {
+        head.request_ids.push(answered.id);
         if answered.is_health_feedback() {
             // The Go client only looks at the feedback of the whole message.
-            rest.health_feedback = Some(services::keys::health_feedback(server));
+            head.health_feedback = Some(services::keys::health_feedback(server));
         }
+        if answered.bytes_max() > COPIED_BYTES_MAX || bytes >= MESSAGE_BYTES {
+            break;
+        }
+        copied += 1;
+        bytes += answered.bytes_max();
+    }
+    let mut frame = Frame::with_capacity(bytes);
+    head.encode(frame.buffer()).expect("a vector grows");
+    for answered in ready.drain(..copied) {
         answered.append_to(&mut frame);
     }
-    rest.encode(frame.buffer()).expect("a vector grows");
-    frame
+    let last = if head.request_ids.len() > copied { ready.pop_front() } else { None };
+    match last.and_then(|answered| answered.append_head_to(&mut frame)) {
+        Some(content) => frame.finish_with(content)?.into_iter().try_for_each(|piece| outgoing.send(piece))?,
+        None => outgoing.send(frame.finish()?)?,
+    }
+    Ok(())
 }

@@ -19,6 +19,14 @@ const HEALTH_FEEDBACK: usize = 39;
 /// A request that only tests the stream. Its response repeats its first field.
 const EMPTY: usize = 255;
 
+/// A request of the stream.
+pub(super) struct Command {
+    pub(super) id: u64,
+    pub(super) message: Bytes,
+    /// The memory of the batch in which it came.
+    pub(super) charge: Option<Arc<Charge>>,
+}
+
 /// The response to a command.
 pub(super) struct Answered {
     pub(super) id: u64,
@@ -61,15 +69,9 @@ fn method(field: usize) -> Option<Method> {
 }
 
 /// Carries out a command. The memory of its message stays charged until then.
-pub(super) async fn run(
-    server: &Server,
-    share: &Share,
-    caller: &Caller,
-    id: u64,
-    command: Bytes,
-    _charge: Option<Arc<Charge>>,
-) -> Answered {
-    let Some((field, request)) = open(command) else { return Answered { id, field: None } };
+pub(super) async fn run(server: &Server, share: &Share, caller: &Caller, command: Command) -> Answered {
+    let Command { id, message, charge: _charge } = command;
+    let Some((field, request)) = open(message) else { return Answered { id, field: None } };
     let result = match method(field) {
         Some(method) => services::answer(server, share, caller, method, request).await,
         // A bare number is encoded like a message that has it as its first field.
@@ -119,13 +121,23 @@ impl Answered {
 
     /// Appends it as one of the `responses` of a `BatchCommandsResponse`.
     pub(super) fn append_to(self, batch: &mut Frame) {
+        if let Some(content) = self.append_head_to(batch) {
+            batch.buffer().extend_from_slice(content.message());
+            batch.inherit(content);
+        }
+    }
+
+    /// The same without the content, which is returned and must follow.
+    pub(super) fn append_head_to(self, batch: &mut Frame) -> Option<Frame> {
         let out = batch.buffer();
-        let Some((field, frame)) = self.field else { return append_head(out, 1, 0) };
-        let content = frame.message();
-        append_head(out, 1, number_bytes(field << 3) + number_bytes(content.len()) + content.len());
-        append_head(out, field, content.len());
-        out.extend_from_slice(content);
-        batch.inherit(frame);
+        let Some((field, content)) = self.field else {
+            append_head(out, 1, 0);
+            return None;
+        };
+        let length = content.message().len();
+        append_head(out, 1, number_bytes(field << 3) + number_bytes(length) + length);
+        append_head(out, field, length);
+        Some(content)
     }
 }
 

@@ -8,6 +8,7 @@ mod batch;
 mod command;
 mod feed;
 mod in_order;
+mod spread;
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -25,14 +26,14 @@ use crate::access::Caller;
 use crate::grpc::{self, BATCH_BYTES_MAX, MESSAGE_BYTES_MAX, Message, MessageReader, ResponseStream};
 use crate::remote::relay::{self, FORWARDED_HOST};
 use crate::services;
-use crate::shared::{Method, Server, Share};
+use crate::shared::{Method, OpenRequests, Server, Share};
 
 /// Time in which the request of a single call must arrive.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Serves a call until it has ended.
 pub(crate) async fn serve(
-    server: &Server,
+    server: &Arc<Server>,
     share: Arc<Share>,
     name: Option<Arc<str>>,
     mut request: Request<RecvStream>,
@@ -72,8 +73,8 @@ pub(crate) async fn serve(
 }
 
 async fn single(
-    server: &Server,
-    share: &Share,
+    server: &Arc<Server>,
+    share: &Arc<Share>,
     caller: &Caller,
     method: Method,
     mut incoming: MessageReader,
@@ -86,12 +87,18 @@ async fn single(
             Status::deadline_exceeded(format!("the request was not received within {REQUEST_TIMEOUT:?}"))
         })??,
     };
+    // HTTP/2 limits the number of single calls, so they are only counted.
+    let mut counted = OpenRequests::of(share);
+    counted.may_grow_from(1);
+    if spread::is_worthwhile(server, share) {
+        return spread::answer(Arc::clone(server), Arc::clone(share), caller.clone(), method, bytes).await?.finish();
+    }
     services::answer(server, share, caller, method, bytes).await?.finish()
 }
 
 async fn stream(
-    server: &Server,
-    share: &Share,
+    server: &Arc<Server>,
+    share: &Arc<Share>,
     caller: &Caller,
     method: Method,
     limit: Option<Duration>,

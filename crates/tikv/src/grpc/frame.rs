@@ -58,8 +58,17 @@ impl Frame {
     }
 
     /// The bytes for the stream.
-    pub(crate) fn finish(mut self) -> Result<Bytes, Status> {
-        let length = self.message().len();
+    pub(crate) fn finish(self) -> Result<Bytes, Status> {
+        self.finish_before(0)
+    }
+
+    /// The two pieces of one message that continues with that of `rest`, which is not copied.
+    pub(crate) fn finish_with(self, rest: Frame) -> Result<[Bytes; 2], Status> {
+        Ok([self.finish_before(rest.message().len())?, rest.finish()?.slice(PREFIX..)])
+    }
+
+    fn finish_before(mut self, following_bytes: usize) -> Result<Bytes, Status> {
+        let length = self.message().len() + following_bytes;
         let too_long = |_| {
             Status::out_of_range(format!("the response is too large ({length} bytes): request less data at a time"))
         };

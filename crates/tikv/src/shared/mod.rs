@@ -45,6 +45,8 @@ pub(crate) struct Server {
     pub(crate) budget: Budget,
     /// Counts the connections.
     pub(crate) connections: Arc<ConnectionCounters>,
+    /// True if the runtime has several workers, over which a busy connection can spread its requests.
+    pub(crate) has_many_workers: bool,
     stopping: watch::Receiver<bool>,
 }
 
@@ -70,6 +72,8 @@ impl Server {
             calls,
             budget,
             connections: serving.counters(),
+            has_many_workers: tokio::runtime::Handle::try_current()
+                .is_ok_and(|runtime| runtime.metrics().num_workers() > 1),
             stopping: serving.stopping(),
         }
     }

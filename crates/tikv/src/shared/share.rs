@@ -8,9 +8,9 @@ use crate::remote::relay::Relay;
 
 /// A connection with fewer bytes than this in the budget may use the part of it that is kept from the others.
 const MODEST_BYTES: usize = 16 << 20;
-/// Limit for the open requests of all `BatchCommands` streams,
+/// Limit for the open requests of a connection,
 const OPEN_MAX: usize = 8192;
-/// but each may always have so many.
+/// but each `BatchCommands` stream may always have so many.
 const OPEN_MIN: usize = 16;
 
 /// The part of a connection.
@@ -24,6 +24,11 @@ pub(crate) struct Share {
 impl Share {
     pub(crate) fn of(budget: &Budget, relay: Relay) -> Share {
         Share { budget: budget.share(MODEST_BYTES), unsent: Unsent::default(), relay, open: 0.into() }
+    }
+
+    /// The number of requests that [`OpenRequests`] count.
+    pub(crate) fn open_requests(&self) -> usize {
+        self.open.load(Relaxed)
     }
 }
 

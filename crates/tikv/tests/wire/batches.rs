@@ -77,6 +77,23 @@ async fn more_requests_than_may_be_open_are_all_answered_in_few_messages() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 3)]
+async fn a_busy_connection_on_several_workers_gets_every_small_and_large_response() {
+    let Served { wire, .. } = &Served::start(1).await;
+    let context = wire.context("").await;
+    let mut batches = Batches::open(wire).await;
+    let value = |id: u64| id.to_string().repeat(if id.is_multiple_of(25) { 20_000 } else { 1 });
+    batches.send(0, (0..100).map(|id| command(RAW_PUT, &put(&context, id.to_string(), value(id)))).collect());
+    batches.receive(100).await;
+    batches.send(0, (0..5000).map(|id| command(RAW_GET, &get(&context, (id % 100).to_string()))).collect());
+    for (id, response) in batches.receive(5000).await.0 {
+        assert!(content::<RawGetResponse>(RAW_GET, &response).value == value(id % 100), "{id}");
+    }
+    let singles = (0..100).map(|id| wire.kv("RawGet", get(&context, id.to_string())));
+    let responses: Vec<RawGetResponse> = futures_util::future::join_all(singles).await;
+    assert!(responses.into_iter().map(|response| response.value).eq((0..100).map(value)));
+}
+
 #[tokio::test]
 async fn responses_wait_for_a_client_that_reads_late() {
     let Served { wire, .. } = &Served::start(1).await;
