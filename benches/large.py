@@ -7,6 +7,7 @@ go-ycsb loads records of 1 KB in batches. Then it runs with 64 threads and keys 
 
   a        half reads and half updates, for --seconds
   c, e     reads; scans of up to 100 rows. Each takes a sixth of that time
+  s        scans of 255 rows, which are the same work for raw keys and transactions (see ycsb.py)
   turns    the share of the stores' processor time under A that is spent in the turns of their engines. This needs perf
   restart  a store is killed under A. The time is from its start until /health is good
   move     a fourth store joins under A, and gets its share of the replicas
@@ -18,14 +19,15 @@ import argparse
 import json
 import os
 import re
+import shlex
 import signal
 import subprocess
 import sys
 import tempfile
 import time
 import urllib.request
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from itertools import pairwise
 from pathlib import Path
 
@@ -34,15 +36,17 @@ import ycsb
 from cluster import kontiki
 
 RECORD_BYTES = 1000
-PARTS = ["a", "c", "e", "turns", "restart", "move"]
+PARTS = ["a", "c", "e", "s", "turns", "restart", "move"]
 SCANS: ycsb.Properties = {"scanproportion": 1, "maxscanlength": 100}
 
 
 class Stores:
     """The processes of a cluster."""
 
-    def __init__(self, directory: Path, port: int) -> None:
+    def __init__(self, directory: Path, port: int, program: str | None = None, flags: str = "") -> None:
         self.directory, self.port = directory, port
+        self.program = program or kontiki()
+        self.flags = shlex.split(flags)
         self.processes: dict[int, subprocess.Popen[bytes]] = {}
 
     def address(self, number: int) -> str:
@@ -52,7 +56,7 @@ class Stores:
         words = ["store", "--data-dir", str(self.directory / str(number)), "--listen", self.address(number),
                  "--peer-listen", f"127.0.0.1:{self.port + 2 * number + 1}", *(["--join", self.address(0)] if number else [])]
         with (self.directory / f"{number}.log").open("a") as log:
-            self.processes[number] = subprocess.Popen([kontiki(), *words], stdout=log, stderr=log)
+            self.processes[number] = subprocess.Popen([self.program, *words, *self.flags], stdout=log, stderr=log)
         self.wait(lambda: urllib.request.urlopen(f"http://{self.address(number)}/health", timeout=5).status == 200)
 
     def kill(self, number: int) -> None:
@@ -71,7 +75,7 @@ class Stores:
 
     def column(self, name: str) -> list[int]:
         """A figure of each store, as placement knows it."""
-        text = subprocess.check_output([kontiki(), "ranges", "stores", "--endpoints", self.address(0), "-w", "json"])
+        text = subprocess.check_output([self.program, "ranges", "stores", "--endpoints", self.address(0), "-w", "json"])
         return [store[name] for store in json.loads(text)["stores"]]
 
     def pids(self) -> list[int]:
@@ -82,6 +86,21 @@ class Stores:
 
     def disk_bytes(self) -> int:
         return int(subprocess.run(["du", "-sB1", self.directory / "1"], capture_output=True, check=False).stdout.split()[0])
+
+
+@contextmanager
+def three_stores(port: int, program: str | None = None, flags: str = "") -> Iterator[Stores]:
+    """A new cluster in which every store has a replica."""
+    with tempfile.TemporaryDirectory(prefix="stores-", dir=os.environ.get("BENCH_DIR")) as directory:
+        stores = Stores(Path(directory), port, program, flags)
+        try:
+            for number in range(3):
+                stores.start(number)
+            stores.wait(lambda: min(stores.column("replicas")) > 0, pause=0.5)
+            yield stores
+        finally:
+            for number in list(stores.processes):
+                stores.kill(number)
 
 
 def under_load(stores: Stores, options: argparse.Namespace, name: str, work: ycsb.Properties, meanwhile: Callable[[], object]) -> None:
@@ -143,9 +162,6 @@ def move(stores: Stores) -> str:
 
 
 def measure(stores: Stores, options: argparse.Namespace) -> None:
-    for number in range(3):
-        stores.start(number)
-    stores.wait(lambda: min(stores.column("replicas")) > 0, pause=0.5)
     print("| part | operations/s | worst second | p99, ms | stores, µs each | written | disk | memory, MiB |\n|---" + "|--:" * 7 + "|")
     under_load(stores, options, "load", {"batch.size": 50, "threadcount": 16}, lambda: None)
     notes: list[str] = []
@@ -156,7 +172,7 @@ def measure(stores: Stores, options: argparse.Namespace) -> None:
                 notes.append(events[part](stores))
             else:
                 time.sleep(options.seconds if part == "a" else options.seconds / 6)
-        under_load(stores, options, part, SCANS if part == "e" else ycsb.WORKLOADS["c" if part == "c" else "a"], meanwhile)
+        under_load(stores, options, part, SCANS if part == "e" else ycsb.WORKLOADS.get(part, ycsb.WORKLOADS["a"]), meanwhile)
     print("", *notes, sep="\n")
 
 
@@ -167,16 +183,12 @@ def main() -> None:
     parser.add_argument("--parts", nargs="+", choices=PARTS, default=PARTS[:3])
     parser.add_argument("--seconds", type=float, default=90)
     parser.add_argument("--port", type=int, default=25400, help="the first of eight ports")
+    parser.add_argument("--store-flags", default="", help="further flags for `kontiki store`")
     parser.add_argument("--ycsb", help="the program go-ycsb; by default clients/tikv/build-ycsb builds it")
     options = parser.parse_args()
     options.ycsb = options.ycsb or subprocess.check_output([ycsb.ROOT / "clients/tikv/build-ycsb"], text=True).strip()
-    with tempfile.TemporaryDirectory(prefix="large-", dir=os.environ.get("BENCH_DIR")) as directory:
-        stores = Stores(Path(directory), options.port)
-        try:
-            measure(stores, options)
-        finally:
-            for number in list(stores.processes):
-                stores.kill(number)
+    with three_stores(options.port, flags=options.store_flags) as stores:
+        measure(stores, options)
 
 
 if __name__ == "__main__":

@@ -19,6 +19,9 @@ Know what go-ycsb does before you compare. An update reads the record first on t
 the changed field. In F, the read and the update count as two operations. A scan on etcd's API is reported as an error whenever more
 keys follow than were requested, and its rows are then not decoded; this script counts those scans as successful.
 
+In E, a raw scan requests the rows that it needs, 50 on average, but a transactional scan always requests the Go client's batch of
+256 rows. To compare the two kinds on equal work, use the additional workload S, whose scans have 255 rows.
+
 KONTIKI names the program and BENCH_DIR the place for data directories; see benches/README.md.
 """
 import argparse
@@ -49,6 +52,8 @@ WORKLOADS: dict[str, Properties] = {
     "d": {"readproportion": 0.95, "insertproportion": 0.05, "requestdistribution": "latest"},
     "e": {"scanproportion": 0.95, "insertproportion": 0.05, "maxscanlength": 100},
     "f": {"readproportion": 0.5, "readmodifywriteproportion": 0.5},
+    # Not part of YCSB. With 256 rows, go-ycsb's transactional scan would fetch a second batch.
+    "s": {"scanproportion": 1, "minscanlength": 255, "maxscanlength": 255},
 }
 SHARDED: dict[str, Properties] = {
     "raw": {"tikv.type": "raw"},
@@ -198,7 +203,7 @@ def parse(arguments: list[str] | None = None) -> argparse.Namespace:
     parser.add_argument("--no-errors", action="store_true", help="end with status 1 if an operation failed")
     options = parser.parse_args(arguments)
     if not set(options.workloads) <= set(WORKLOADS):
-        parser.error("--workloads takes letters from a to f")
+        parser.error("--workloads takes letters from a to f, and s")
     if "etcd" in options.stores and not shutil.which(shlex.split(options.etcd)[0]):
         parser.error("etcd was not found: name it with --etcd, or leave it out of --stores")
     options.ycsb = options.ycsb or subprocess.check_output([ROOT / "clients/tikv/build-ycsb"], text=True).strip()
