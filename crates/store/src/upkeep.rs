@@ -45,7 +45,8 @@ pub fn tenant_tasks(store: &Store, upkeep: Upkeep) -> Vec<Task> {
 
 fn distribute(store: &Store) -> Task {
     let hub = store.0.link.hub.clone();
-    Box::pin(async move { hub.run().await })
+    let clock = store.0.environment.clock.clone();
+    Box::pin(async move { hub.run(&*clock).await })
 }
 
 fn optional(store: &Store, upkeep: Upkeep) -> Vec<Task> {

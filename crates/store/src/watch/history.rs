@@ -19,7 +19,13 @@ const PAGE_BYTES: usize = 1 << 20;
 /// A revision with more events is read as a whole only for watches that want this many of them.
 const LARGE: u32 = if cfg!(test) { 4 } else { 65_536 };
 /// Most pages that are kept.
-const PAGES_MAX: usize = 16;
+const PAGES_MAX: usize = if cfg!(test) { 16 } else { 32 };
+/// Most pages in one response. Watches that take turns are this far apart, and each advances this far in its turn, so
+/// more than twice as many pages must be kept.
+const JOINED_PAGES_MAX: usize = PAGES_MAX * 3 / 8;
+/// No further page is added to a response with this many events, or this many bytes.
+const ENOUGH_EVENTS: usize = if cfg!(test) { 8 } else { 128 };
+const ENOUGH_BYTES: usize = 64 << 10;
 /// Most bytes of these pages, without the newest one. A page with a large revision can have any size.
 const KEPT_BYTES_MAX: usize = 32 << 20;
 /// If at least this many watches are behind, pages begin at round revisions. So watches that have stopped at different
@@ -50,13 +56,28 @@ impl Page {
     /// The events for a watch, beginning at a revision, in order.
     pub fn select(&self, filter: &WatchFilter, from: i64) -> Vec<SharedEvent> {
         let key = |place: u32| &self.events[place as usize].kv.key[..];
-        let begin = self.by_key.partition_point(|&place| *key(place) < *filter.span.start);
-        let within = self.by_key[begin..].iter().take_while(|&&place| filter.span.contains(key(place)));
-        let mut places: Vec<u32> = within.copied().collect();
+        let within = &self.by_key[self.by_key.partition_point(|&place| *key(place) < *filter.span.start)..];
+        let within = &within[..within.partition_point(|&place| filter.span.contains(key(place)))];
+        let first = self.events.partition_point(|event| event.kv.mod_revision < from);
+        let wanted = |event: &&SharedEvent| filter.wants_kind(event.kind);
+        if within.len() == self.events.len() {
+            return self.events[first..].iter().filter(wanted).cloned().collect();
+        }
+        let mut places: Vec<usize> =
+            within.iter().map(|&place| place as usize).filter(|&place| place >= first).collect();
         places.sort_unstable();
-        let events = places.into_iter().map(|place| &self.events[place as usize]);
-        events.filter(|event| event.kv.mod_revision >= from && filter.wants(event)).cloned().collect()
+        places.into_iter().map(|place| &self.events[place]).filter(wanted).cloned().collect()
     }
+}
+
+/// A part of the history for one watch.
+#[derive(Debug)]
+pub struct Selected {
+    pub events: Vec<SharedEvent>,
+    /// The first revision after this part.
+    pub next_revision: i64,
+    /// False if all pages were in memory.
+    pub has_read: bool,
 }
 
 /// The pages that were read last, oldest first.
@@ -68,6 +89,49 @@ pub struct History {
 impl History {
     fn pages(&self) -> MutexGuard<'_, VecDeque<Arc<Page>>> {
         self.pages.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The next events for a watch, beginning at a revision. At most one page is read from the storage, but a watch
+    /// with few events in each page also gets those of the pages that are in memory.
+    ///
+    /// # Errors
+    /// As [`History::page`].
+    pub fn events_for(
+        &self,
+        reader: &Reader,
+        filter: &WatchFilter,
+        from: i64,
+        lagging: usize,
+    ) -> Result<Selected, Failure> {
+        if from < reader.compacted() {
+            return Err(OperationError::Compacted.into());
+        }
+        let mut events = Vec::new();
+        let mut next = from;
+        let mut has_read = false;
+        for _ in 0..JOINED_PAGES_MAX {
+            let page = match self.kept(next) {
+                Some(page) => page,
+                // The newest page would be short, and would displace a full one.
+                None if has_read || next > from && reader.revision() - next < PAGE_REVISIONS => break,
+                None => {
+                    has_read = true;
+                    self.page_for(reader, &filter.span, next, lagging)?
+                }
+            };
+            events.extend(page.select(filter, next));
+            next = page.next_revision;
+            if events.len() >= ENOUGH_EVENTS || weight(&events) >= ENOUGH_BYTES {
+                break;
+            }
+        }
+        Ok(Selected { events, next_revision: next, has_read })
+    }
+
+    /// A page in memory that has all events of this revision.
+    fn kept(&self, revision: i64) -> Option<Arc<Page>> {
+        let covers = |page: &&Arc<Page>| page.only.is_none() && (page.first..page.next_revision).contains(&revision);
+        self.pages().iter().rev().find(covers).cloned()
     }
 
     /// As [`History::page`], but the page may have only the events for these keys.
@@ -97,11 +161,11 @@ impl History {
         if from < compacted {
             return Err(OperationError::Compacted.into());
         }
-        let covers = |page: &&Arc<Page>| page.only.is_none() && page.first <= from && from < page.next_revision;
-        if let Some(page) = self.pages().iter().rev().find(covers) {
-            return Ok(Arc::clone(page));
+        if let Some(page) = self.kept(from) {
+            return Ok(page);
         }
-        let round = if lagging < MANY { from } else { from - from.rem_euclid(PAGE_REVISIONS) };
+        let continues_page = self.kept(from - 1).is_some();
+        let round = if lagging < MANY || continues_page { from } else { from - from.rem_euclid(PAGE_REVISIONS) };
         // Read without the lock. Two callers may read the same page, but nobody waits for the disk of another one.
         let round = round.max(compacted).max(1).min(from);
         let mut page = read(reader, if round < from && reader.has_more_events(round, LARGE)? { from } else { round })?;
@@ -169,6 +233,21 @@ mod tests {
         assert_eq!(same.encoded(false, |_| unreachable!("the events are shared")), Some(&"once".into()));
         history.clear();
         assert!(!Arc::ptr_eq(&history.page(&kv.reader(), 9, MANY).unwrap(), &pages[0]));
+    }
+
+    #[test]
+    fn a_watch_with_few_events_gets_several_pages_at_once_but_reads_only_one() {
+        let kv = kv(40);
+        let history = History::default();
+        let read = |key, range_end| {
+            let Selected { events, next_revision, .. } =
+                history.events_for(&kv.reader(), &filter(key, range_end), 2, 1).unwrap();
+            (events.iter().map(|event| event.kv.mod_revision).collect::<Vec<_>>(), next_revision)
+        };
+        assert_eq!(read("k0", ""), (vec![2, 9], 11));
+        assert_eq!(read("k0", ""), (vec![2, 9, 16], 20));
+        assert_eq!(read("k0", ""), (vec![2, 9, 16, 23], 29));
+        assert_eq!(read("k", "l"), ((2..11).collect(), 11), "one page has enough events");
     }
 
     #[test]

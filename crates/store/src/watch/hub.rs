@@ -3,9 +3,11 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use kontiki_kv::{Event, Reader};
 use kontiki_raft::planted::planted;
+use kontiki_world::Clock;
 use tokio::sync::Notify;
 
 use super::history::History;
@@ -17,6 +19,14 @@ use crate::bug;
 /// After this many events and responses, others get the lock. Nobody waits longer than this to create or cancel a watch
 /// or to ask for progress.
 const WORK_PER_TURN: usize = if cfg!(test) { 5 } else { 4_096 };
+/// Streams are woken when all revisions that were published together are in their queues, or after this much work.
+const WORK_PER_WAKE: usize = 16 * WORK_PER_TURN;
+/// After a revision for at least this many watches, the hub pauses. A message costs a client many times as much as one
+/// more event in a message, so a client that gets each revision separately falls further and further behind.
+const FAN_OUT_MIN: u32 = 200;
+/// The pause for each of these watches, which is about the time to send and receive a message.
+const PAUSE_PER_WATCH: Duration = Duration::from_micros(10);
+const PAUSE_MAX: Duration = Duration::from_millis(20);
 /// Most watches of a member.
 const WATCHES_MAX: usize = 1_000_000;
 /// The keys of all watches may take this many bytes for each watch that the limit allows,
@@ -65,6 +75,11 @@ struct Distributor {
     index: Index,
     /// Events that must be distributed before all others.
     taken: VecDeque<(i64, Vec<Event>)>,
+    /// Queues with new events whose streams were not woken yet, and the work since streams were last woken.
+    to_wake: Vec<Arc<Queue>>,
+    work_since_wake: usize,
+    /// The most watches that received one revision, since the hub's task last looked.
+    fan_out: u32,
 }
 
 /// Events that are published and not yet distributed.
@@ -176,11 +191,15 @@ impl Hub {
     }
 
     /// Distributes events for ever. The store runs this as a task.
-    pub async fn run(&self) {
+    pub async fn run(&self, clock: &dyn Clock) {
         loop {
             self.wake.notified().await;
             while !self.distributor().distribute(&self.inbound, WORK_PER_TURN) {
                 tokio::task::yield_now().await;
+            }
+            let fan_out = std::mem::take(&mut self.distributor().fan_out);
+            if fan_out >= FAN_OUT_MIN {
+                clock.sleep_until(clock.now() + (PAUSE_PER_WATCH * fan_out).min(PAUSE_MAX)).await;
             }
         }
     }
@@ -299,23 +318,29 @@ impl Hub {
 }
 
 impl Distributor {
-    /// Puts published events into the streams' queues, in order, but does only a limited amount of work. True if
-    /// nothing is left. It needs the lock for a complete revision, so that no watch joins or asks for progress in the
-    /// middle of one.
+    /// Puts a batch of published events into the streams' queues, in order, but does only a limited amount of work. True
+    /// if the batch is finished; whoever publishes the next one wakes the hub again. It needs the lock for a complete
+    /// revision, so that no watch joins or asks for progress in the middle of one.
     fn distribute(&mut self, inbound: &Mutex<Inbound>, work_max: usize) -> bool {
-        let mut work = 0;
-        loop {
-            while let Some((revision, events)) = self.taken.pop_front() {
-                work += self.tell(revision, events);
-                if work >= work_max {
-                    return false;
-                }
-            }
+        if self.taken.is_empty() {
             self.take(inbound);
-            if self.taken.is_empty() {
-                return true;
-            }
         }
+        let mut work = 0;
+        while work < work_max
+            && let Some((revision, events)) = self.taken.pop_front()
+        {
+            work += self.tell(revision, events);
+        }
+        self.work_since_wake += work;
+        if self.taken.is_empty() || self.work_since_wake >= WORK_PER_WAKE {
+            self.wake_streams();
+        }
+        self.taken.is_empty()
+    }
+
+    fn wake_streams(&mut self) {
+        self.work_since_wake = 0;
+        self.to_wake.drain(..).for_each(|queue| queue.wake());
     }
 
     /// Distributes everything that is published now, and returns the last revision.
@@ -327,6 +352,7 @@ impl Distributor {
         while let Some((revision, events)) = self.taken.pop_front() {
             self.tell(revision, events);
         }
+        self.wake_streams();
         published
     }
 
@@ -348,11 +374,15 @@ impl Distributor {
     fn tell(&mut self, revision: i64, events: Vec<Event>) -> usize {
         let mut work = events.len();
         let mut slow: Vec<WatchName> = Vec::new();
+        let mut fan_out = 0;
         let mut put = |name: WatchName, watch: &Synced, events: Vec<SharedEvent>| {
             work += events.len();
+            fan_out += 1;
             let unknown = watch.filter.prev_kv && events.iter().any(|event| event.lacks_previous());
             if unknown || !watch.queue.push_events(name.1, revision, watch.filter.prev_kv, events) {
                 slow.push(name);
+            } else if watch.queue.defer_wake() {
+                self.to_wake.push(Arc::clone(&watch.queue));
             }
         };
         let mut events = events.into_iter().map(SharedEvent::from);
@@ -370,6 +400,7 @@ impl Distributor {
                 }
             }
         }
+        self.fan_out = self.fan_out.max(fan_out);
         for name in slow {
             if let Some(watch) = self.index.remove(name) {
                 let from = if planted(bug::SLOW_WATCH_LOSES_EVENT) { revision + 1 } else { revision };

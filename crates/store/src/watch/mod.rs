@@ -21,7 +21,7 @@ mod stream;
 #[cfg(test)]
 mod tests;
 
-use kontiki_kv::{Event, KeyRange};
+use kontiki_kv::{Event, EventKind, KeyRange};
 
 pub use bounds::{WatchBacklog, WatchBounds};
 pub use event::SharedEvent;
@@ -91,10 +91,13 @@ pub(crate) struct WatchFilter {
 
 impl WatchFilter {
     pub fn wants(&self, event: &Event) -> bool {
-        let kind = match event.kind {
-            kontiki_kv::EventKind::Put => !self.no_put,
-            kontiki_kv::EventKind::Delete => !self.no_delete,
-        };
-        kind && self.span.contains(&event.kv.key)
+        self.wants_kind(event.kind) && self.span.contains(&event.kv.key)
+    }
+
+    pub fn wants_kind(&self, kind: EventKind) -> bool {
+        match kind {
+            EventKind::Put => !self.no_put,
+            EventKind::Delete => !self.no_delete,
+        }
     }
 }

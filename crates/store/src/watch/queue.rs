@@ -2,7 +2,7 @@
 //! storage, which has all events.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
@@ -29,6 +29,8 @@ const JOINED_BYTES_MAX: usize = 512 << 10;
 pub struct Queue {
     waiting: Mutex<Waiting>,
     wake: Notify,
+    /// True if the distributor will wake the stream. Its lock protects this.
+    is_wake_due: AtomicBool,
     /// Bytes that wait in all queues.
     total: Arc<AtomicUsize>,
     /// If the stream belongs to a tenant, the bytes in all queues of that tenant.
@@ -78,7 +80,14 @@ fn is_notice(item: &Item) -> bool {
 impl Queue {
     /// Creates an empty queue. `total` counts the bytes of all queues.
     pub fn new(total: Arc<AtomicUsize>, bounds: WatchBounds) -> Queue {
-        Queue { waiting: Mutex::default(), wake: Notify::new(), total, tenant: None, bounds }
+        Queue {
+            waiting: Mutex::default(),
+            wake: Notify::new(),
+            is_wake_due: AtomicBool::new(false),
+            total,
+            tenant: None,
+            bounds,
+        }
     }
 
     /// The same queue, which also counts for the limit of a tenant.
@@ -109,6 +118,17 @@ impl Queue {
         self.wake.notified().await;
     }
 
+    /// Records that the stream must be woken. True if that is new; the caller must then call [`Queue::wake`].
+    pub fn defer_wake(&self) -> bool {
+        !self.is_wake_due.swap(true, Relaxed)
+    }
+
+    /// Wakes the stream for the events that were added.
+    pub fn wake(&self) {
+        self.is_wake_due.store(false, Relaxed);
+        self.wake.notify_one();
+    }
+
     /// Adds an item for which there is always room.
     pub fn push(&self, item: Item) {
         let mut waiting = self.waiting();
@@ -121,7 +141,8 @@ impl Queue {
         self.wake.notify_one();
     }
 
-    /// Adds events of one revision. False if too much is waiting; then nothing is added.
+    /// Adds events of one revision. False if too much is waiting; then nothing is added. The stream is woken only if
+    /// the queue is half full, so that the next revisions can join the same response.
     pub fn push_events(&self, watch_id: i64, revision: i64, prev_kv: bool, events: Vec<SharedEvent>) -> bool {
         let mut waiting = self.waiting();
         let crowded = self.total.load(Relaxed) > TOTAL_BYTES_MAX;
@@ -140,6 +161,9 @@ impl Queue {
         waiting.events += events.len();
         waiting.bytes += bytes;
         self.total.fetch_add(bytes, Relaxed);
+        if waiting.events > self.bounds.queued_events / 2 || waiting.bytes > bytes_max / 2 {
+            self.wake.notify_one();
+        }
         let Waiting { items, last, taken, .. } = &mut *waiting;
         if let Some((place, joined_bytes)) = last.get_mut(&watch_id)
             && let Some(Item::Response(response)) =
@@ -151,13 +175,11 @@ impl Queue {
             joined.extend(events);
             *joined_bytes += bytes;
             response.revision = revision;
-            return true; // the client was already woken for this response
+            return true;
         }
         last.insert(watch_id, (*taken + items.len() as u64, bytes));
         let kind = WatchKind::Events(events);
         items.push_back(Item::Response(WatchResponse { watch_id, revision, prev_kv, kind }));
-        drop(waiting);
-        self.wake.notify_one();
         true
     }
 

@@ -8,6 +8,7 @@ use kontiki_kv::{Failure, KvError, OperationError};
 use kontiki_raft::planted::planted;
 use kontiki_world::{Clock, before};
 
+use super::history::Selected;
 use super::hub::WatchLimit;
 use super::queue::{Item, Queue};
 use super::span::Span;
@@ -19,6 +20,11 @@ use crate::current_reader::CurrentReader;
 const AGAIN: Duration = Duration::from_millis(100);
 /// Most watches of a stream.
 const WATCHES_MAX: usize = 10_000;
+/// A stream lets other streams run after it has read from the storage, or has served this many unsynced watches from
+/// memory. Yielding after each watch would send each response with a system call of its own.
+const STEPS_PER_TURN: usize = 64;
+/// This many events count as one more watch.
+const EVENTS_PER_STEP: usize = 16;
 
 /// A watch that reads the storage.
 #[derive(Debug)]
@@ -44,6 +50,8 @@ pub struct WatchStream {
     compacted: BTreeSet<i64>,
     /// The unsynced watch that was served last. They take turns.
     turn: i64,
+    /// What is left of [`STEPS_PER_TURN`].
+    steps_left: usize,
     next_id: i64,
     /// The client has asked for progress while a watch was behind.
     progress_wanted: bool,
@@ -94,6 +102,7 @@ impl WatchStream {
             unsynced: BTreeMap::new(),
             compacted: BTreeSet::new(),
             turn: i64::MIN,
+            steps_left: 0,
             next_id: 0,
             progress_wanted: false,
             progress_interval,
@@ -233,6 +242,8 @@ impl WatchStream {
             if all {
                 queue.push_progress(revision);
             }
+            // A watch has fallen behind, and the notice of that is still in the queue.
+            self.progress_wanted = !all && synced.len() < live;
         });
     }
 
@@ -273,7 +284,11 @@ impl WatchStream {
                 return response;
             }
             if !self.unsynced.is_empty() && !self.awaits_repair() {
-                tokio::task::yield_now().await; // lets other streams run between two pages
+                if self.steps_left == 0 {
+                    tokio::task::yield_now().await;
+                    self.steps_left = STEPS_PER_TURN;
+                }
+                self.steps_left -= 1;
                 match self.read_page() {
                     Some(response) => return response,
                     None => continue,
@@ -310,10 +325,11 @@ impl WatchStream {
             self.caught_up();
             return None;
         }
-        match self.hub.history.page_for(&reader, &watch.filter.span, watch.next, self.hub.lagging()) {
-            Ok(page) => {
-                let events = page.select(&watch.filter, watch.next);
-                watch.next = page.next_revision;
+        match self.hub.history.events_for(&reader, &watch.filter, watch.next, self.hub.lagging()) {
+            Ok(Selected { events, next_revision, has_read }) => {
+                watch.next = next_revision;
+                self.steps_left =
+                    if has_read { 0 } else { self.steps_left.saturating_sub(events.len() / EVENTS_PER_STEP) };
                 if events.is_empty() {
                     return None;
                 }

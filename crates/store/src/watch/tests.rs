@@ -74,6 +74,14 @@ async fn progress_comes_behind_the_events_of_a_watch_that_lags() {
 }
 
 #[tokio::test]
+async fn progress_is_reported_if_the_queue_has_just_overflowed() {
+    let mut world = World::new();
+    world.watch(0);
+    (0..30).for_each(|_| world.put());
+    assert_eq!(world.until_progress().await, ((2..=31).collect(), 31));
+}
+
+#[tokio::test]
 async fn a_watch_from_the_future_is_told_nothing_before() {
     let mut world = World::new();
     world.watch(5);
@@ -159,7 +167,7 @@ async fn who_joins_need_not_wait_for_all_that_is_to_be_distributed() {
     (0..30).for_each(|_| world.watch(0));
     (0..10).for_each(|_| world.put()); // 300 answers, a few in each turn
     let link = world.link.clone();
-    let hub = tokio::spawn(async move { link.hub.run().await });
+    let hub = tokio::spawn(async move { link.hub.run(&RealClock::default()).await });
     tokio::task::yield_now().await; // one turn of the hub
     world.watch(0);
     let created = std::iter::from_fn(|| world.stream.try_next()).filter(|told| told.kind == WatchKind::Created);

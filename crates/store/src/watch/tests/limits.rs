@@ -146,11 +146,14 @@ fn progress_replaces_only_older_progress_of_the_stream() {
 }
 
 #[tokio::test]
-async fn a_queue_wakes_its_stream_for_every_new_item() {
+async fn a_queue_wakes_its_stream_for_notices_and_before_it_overflows() {
     let (queue, _) = queue(BOUNDS);
     let is_woken = || poll(&mut Box::pin(queue.filled())).is_ready();
     assert!(!is_woken());
-    assert!(queue.push_events(1, 1, false, vec![event(1, 10)]) && is_woken() && !is_woken());
+    for (revision, wakes) in [(1, false), (2, false), (3, true)] {
+        assert!(queue.push_events(1, revision, false, vec![event(revision, 10)]));
+        assert_eq!(is_woken(), wakes);
+    }
     queue.push_progress(1);
     assert!(is_woken());
     queue.push_resume(1, 1, filter());
@@ -515,4 +518,45 @@ fn the_queues_of_a_tenant_share_a_limit_even_if_each_is_empty() {
     assert!(queues[99].push_events(1, 1, false, vec![large]));
     drop(queues);
     assert_eq!(tenant.load(Relaxed), 0);
+}
+
+/// The queue of a new stream with a synced watch.
+fn watching(world: &World) -> Arc<Queue> {
+    let hub = &world.link.hub;
+    let (stream, queue) = hub.new_stream();
+    hub.add_watch(1).unwrap();
+    assert!(hub.join((stream, 0), &filter(), 2, &world.kv.reader(), &queue));
+    queue
+}
+
+#[test]
+fn a_stream_is_woken_once_for_revisions_that_were_published_together() {
+    let mut world = World::new();
+    let queues: Vec<_> = (0..10).map(|_| watching(&world)).collect();
+    (0..3).for_each(|_| world.put());
+    let clock = TestClock::default();
+    let mut hub = Box::pin(world.link.hub.run(&clock));
+    for is_last_turn in [false, false, true] {
+        assert!(poll(&mut hub).is_pending());
+        assert_eq!(poll(&mut Box::pin(queues[0].filled())).is_ready(), is_last_turn);
+    }
+    assert_eq!(responses(&queues[0]), [(0, vec![2, 3, 4])]);
+}
+
+#[test]
+fn only_a_revision_for_many_watches_delays_the_next_one() {
+    for (watches, is_delayed) in [(199, false), (200, true)] {
+        let mut world = World::new();
+        let queues: Vec<_> = (0..watches).map(|_| watching(&world)).collect();
+        let link = Arc::clone(&world.link);
+        let clock = TestClock::default();
+        let mut hub = Box::pin(link.hub.run(&clock));
+        let mut delivers = || poll(&mut hub).is_pending() && queues[0].pop().is_some();
+        world.put();
+        assert!(delivers());
+        world.put();
+        assert_eq!(delivers(), !is_delayed);
+        clock.pass(Duration::from_millis(2));
+        assert_eq!(delivers(), is_delayed);
+    }
 }

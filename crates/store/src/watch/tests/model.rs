@@ -201,7 +201,7 @@ async fn run(seed: u64) -> World {
     let mut draw = Draw(seed);
     let mut world = World::new();
     let link = Arc::clone(&world.link);
-    let hub = tokio::spawn(async move { link.hub.run().await });
+    let hub = tokio::spawn(async move { link.hub.run(&RealClock::default()).await });
     for _ in 0..3 {
         world.clients.push(world.client());
     }
