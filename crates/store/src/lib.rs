@@ -54,6 +54,7 @@ mod certificates;
 mod current_reader;
 mod data_dir;
 mod digests;
+mod disk_waits;
 mod duties;
 mod entry;
 mod environment;
@@ -87,6 +88,8 @@ pub use backups::BackupFigures;
 #[doc(hidden)]
 pub use data_dir::unused::undo_first_start;
 pub use data_dir::{HistoryId, member_id, prepare_directory};
+#[doc(hidden)]
+pub use disk_waits::measure_disk_waits;
 #[doc(hidden)]
 pub use duties::BackupDuties;
 pub use entry::{GROUP, decode_entry};

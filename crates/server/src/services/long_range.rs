@@ -62,7 +62,8 @@ pub(crate) async fn begin(server: &Server, request: RangeRequest) -> Result<Rang
     loop {
         let mut pages = server.store.reader().pages(request.clone()).map_err(|failure| server.read_failed(failure))?;
         let mut begun = Vec::new();
-        let goes_on = pages.page(usize::MAX, WHOLE_BYTES, |found| begun.push(key_value(found)));
+        let read = || pages.page(usize::MAX, WHOLE_BYTES, |found| begun.push(key_value(found)));
+        let goes_on = server.turns.cold_reads.run_in_own_task(read);
         let goes_on = goes_on.map_err(|failure| server.read_failed(failure))?;
         let header = server.header(pages.revision());
         if !goes_on {
@@ -133,7 +134,7 @@ impl LongRange {
             }
             tokio::task::yield_now().await;
             buffer.reserve(PIECE_BYTES + ROOM_BYTES);
-            ends = !self.read(&mut buffer).map_err(failed)?;
+            ends = !server.turns.cold_reads.run_in_own_task(|| self.read(&mut buffer)).map_err(failed)?;
         }
     }
 

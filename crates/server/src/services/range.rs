@@ -26,8 +26,10 @@ const HEALTH_KEY: &[u8] = b"health";
 pub(crate) async fn range(server: &Server, request: rpc::RangeRequest) -> Result<rpc::RangeResponse, Status> {
     let began = Instant::now();
     let request = readable(server, request).await?;
-    let (result, revision) = server.store.reader().range(&request).map_err(|failure| server.read_failed(failure))?;
-    note(server, began, &request.range);
+    let reader = server.store.reader();
+    let (read, range) = server.turns.cold_reads.run(move || (reader.range(&request), request.range)).await?;
+    let (result, revision) = read.map_err(|failure| server.read_failed(failure))?;
+    note(server, began, &range);
     Ok(convert::range_response(server.header(revision), result))
 }
 

@@ -76,11 +76,14 @@ async fn read(
     } else {
         server.store.check_state().map_err(errors::store)?;
     }
-    if short {
+    let (at_once, request) = if short {
         reservation.take(server).await?;
-    }
-    let at_once = short.then(|| within_limit(server.store.reader().txn_read(&request))).transpose();
-    let (reply, request) = match at_once.map_err(|failure| server.read_failed(failure))?.flatten() {
+        let reader = server.store.reader();
+        server.turns.cold_reads.run(move || (within_limit(reader.txn_read(&request)), request)).await?
+    } else {
+        (Ok(None), request)
+    };
+    let (reply, request) = match at_once.map_err(|failure| server.read_failed(failure))? {
         Some(reply) => (reply, request),
         None => read_apart(server, request, reservation).await?,
     };

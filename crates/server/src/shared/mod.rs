@@ -2,6 +2,7 @@
 
 mod apart;
 mod ceilings;
+mod cold_reads;
 pub(crate) mod hashes;
 pub(crate) mod memory;
 pub(crate) mod refused_compaction;

@@ -11,10 +11,14 @@ use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use super::cold_reads::ColdReads;
+
 /// Total MiB of all responses that are being sent.
 const MOVING_MAX: usize = 64;
 /// Number of complete ranges that may be sorted at the same time.
 const SORTING_MAX: usize = 2;
+/// Number of short reads that may wait for the disk at the same time.
+const COLD_READS_MAX: usize = 32;
 /// A client loses its turn if it accepts nothing for this time.
 const STALL: Duration = Duration::from_millis(if cfg!(test) { 20 } else { 1000 });
 
@@ -23,11 +27,16 @@ const STALL: Duration = Duration::from_millis(if cfg!(test) { 20 } else { 1000 }
 pub(crate) struct Turns {
     moving: Arc<Semaphore>,
     sorting: Arc<Semaphore>,
+    pub(crate) cold_reads: ColdReads,
 }
 
 impl Default for Turns {
     fn default() -> Turns {
-        Turns { moving: Arc::new(Semaphore::new(MOVING_MAX)), sorting: Arc::new(Semaphore::new(SORTING_MAX)) }
+        Turns {
+            moving: Arc::new(Semaphore::new(MOVING_MAX)),
+            sorting: Arc::new(Semaphore::new(SORTING_MAX)),
+            cold_reads: ColdReads::new(COLD_READS_MAX),
+        }
     }
 }
 
@@ -42,7 +51,11 @@ pub(crate) struct Turn {
 impl Turns {
     /// Each tenant has limits of its own, so that it never waits for the responses of another one.
     pub(crate) fn of_tenant() -> Turns {
-        Turns { moving: Arc::new(Semaphore::new(MOVING_MAX / 8)), sorting: Arc::new(Semaphore::new(1)) }
+        Turns {
+            moving: Arc::new(Semaphore::new(MOVING_MAX / 8)),
+            sorting: Arc::new(Semaphore::new(1)),
+            cold_reads: ColdReads::new(COLD_READS_MAX / 8),
+        }
     }
 
     /// Requests a turn for a response of `weight` MiB. It starts at once if there is room.

@@ -13,6 +13,8 @@ use kontiki_kv::ValueLog;
 use kontiki_log::segment_name;
 use kontiki_world::{Disk, File, OpenMode};
 
+use crate::disk_waits;
+
 /// The ending of these names, after the segment's number.
 const ENDING: &str = ".kept";
 /// Most files that stay open for the next read.
@@ -73,7 +75,7 @@ impl ValueLog for KeptFiles {
     }
 
     fn read(&self, segment: u64, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.file(segment)?.read_exact_at(out, offset)
+        disk_waits::read_exact_at(&*self.file(segment)?, out, offset)
     }
 
     fn release(&self, segment: u64) -> io::Result<()> {

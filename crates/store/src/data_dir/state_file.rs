@@ -147,7 +147,7 @@ impl redb::StorageBackend for StateFile {
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.file.read_exact_at(out, offset)
+        crate::disk_waits::read_exact_at(&*self.file, out, offset)
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {

@@ -1,0 +1,108 @@
+//! Moves reads to other threads while the state is not in the page cache.
+//!
+//! A cached read takes less time than handing it to another thread, so it normally runs in its connection's task. A read
+//! of the state cannot be abandoned halfway, so the first one that waits for the disk does delay that connection. The
+//! reads that follow it then run on other threads, until these handoffs have cost about as much time as the waits.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::time::Duration;
+
+use kontiki_store::{StoreError, measure_disk_waits};
+use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::sync::Semaphore;
+use tonic::Status;
+
+use crate::errors;
+
+/// About what it costs to hand a read to another thread and back.
+const HANDOFF: Duration = Duration::from_micros(10);
+/// After this many cached reads in a row, reads always return to the connections' tasks.
+const HANDOFFS_MAX: u32 = 1_000;
+
+/// Decides where the reads of one tenant run.
+#[derive(Debug)]
+pub(crate) struct ColdReads {
+    /// The number of further reads that are handed off.
+    handoffs: AtomicU32,
+    /// Limits the threads, and so the results that wait for their calls.
+    threads: Arc<Semaphore>,
+}
+
+impl ColdReads {
+    pub fn new(threads: usize) -> ColdReads {
+        ColdReads { handoffs: AtomicU32::new(0), threads: Arc::new(Semaphore::new(threads)) }
+    }
+
+    /// Runs a short read of a call that shares its task with the connection's other calls.
+    pub async fn run<T: Send + 'static>(&self, read: impl FnOnce() -> T + Send + 'static) -> Result<T, Status> {
+        if self.is_cold() {
+            return Box::pin(self.hand_off(read)).await;
+        }
+        Ok(self.run_here(read))
+    }
+
+    /// Runs a read of a task that serves only one call. If the read is likely to wait, this thread's other tasks move to
+    /// another thread first.
+    pub fn run_in_own_task<T>(&self, read: impl FnOnce() -> T) -> T {
+        if self.is_cold() && Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread {
+            return tokio::task::block_in_place(|| self.run_here(read));
+        }
+        self.run_here(read)
+    }
+
+    fn is_cold(&self) -> bool {
+        self.handoffs.load(Relaxed) > 0
+    }
+
+    fn run_here<T>(&self, read: impl FnOnce() -> T) -> T {
+        let (result, waited) = measure_disk_waits(read);
+        self.note(waited);
+        result
+    }
+
+    async fn hand_off<T: Send + 'static>(&self, read: impl FnOnce() -> T + Send + 'static) -> Result<T, Status> {
+        // The permit goes with the read, which continues even if the client does not wait for it.
+        let permit = Arc::clone(&self.threads).acquire_owned().await;
+        let reading = tokio::task::spawn_blocking(move || (measure_disk_waits(read), permit));
+        let ((result, waited), _permit) = reading.await.map_err(|_| errors::store(StoreError::Stopped))?;
+        self.note(waited);
+        Ok(result)
+    }
+
+    fn note(&self, waited: Duration) {
+        if waited.is_zero() && !self.is_cold() {
+            return;
+        }
+        let earned = u32::try_from(waited.as_micros() / HANDOFF.as_micros()).unwrap_or(u32::MAX);
+        let next = |left: u32| Some(left.saturating_sub(1).saturating_add(earned).min(HANDOFFS_MAX));
+        let _ = self.handoffs.fetch_update(Relaxed, Relaxed, next); // fails only if `next` returns none
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+    use std::thread;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn reads_leave_the_task_after_a_wait_and_return_when_they_are_cached() {
+        let reads = ColdReads::new(1);
+        let runs_here = async || reads.run(|| thread::current().id()).await.unwrap() == thread::current().id();
+        assert!(runs_here().await);
+        reads.note(2 * HANDOFF);
+        assert_eq!([runs_here().await, runs_here().await, runs_here().await], [false, false, true]);
+    }
+
+    #[tokio::test]
+    async fn a_cold_read_lets_the_other_calls_of_its_task_continue() {
+        let reads = ColdReads::new(1);
+        reads.note(Duration::MAX);
+        let (sender, receiver) = mpsc::channel();
+        let slow = reads.run(move || receiver.recv_timeout(Duration::from_secs(20)));
+        let (read, _) = tokio::join!(biased; slow, async { sender.send(()) });
+        assert_eq!(read.unwrap(), Ok(()));
+    }
+}
