@@ -10,7 +10,6 @@ use kontiki_checksummed_file::lock::write;
 use redb::StorageBackend;
 
 use crate::apply::auth::{self, Auth, Proposer};
-use crate::apply::digest::Digest;
 use crate::apply::lease;
 use crate::apply::mvcc::RevisionWriter;
 use crate::apply::recorder::Recorder;
@@ -21,6 +20,7 @@ use crate::read::versions;
 use crate::reader::Reader;
 use crate::request::check::LEASE_TTL_MAX;
 use crate::request::{AuthCommand, Command, KeyValue, PasswordHash, Permission};
+use crate::rows::digest::Digest;
 use crate::rows::key;
 use crate::whole::snapshot::SnapshotSource;
 
@@ -221,7 +221,7 @@ impl Loader {
                     lease::load(&mut state, id, row.ttl);
                 }
             }
-            (state.index, state.term, state.digest) = (index, term, Digest::of(0));
+            (state.index, state.term, state.digest) = (index, term, Some(Digest::of(0)));
         }
         self.checkpoint()?;
         Ok(self.kv.snapshot())

@@ -199,6 +199,20 @@ impl StoreMachine {
         self.kv.digest()
     }
 
+    /// The index of the last applied entry.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn applied_index(&self) -> u64 {
+        self.kv.applied().0
+    }
+
+    /// The digest, unless computing it would require reading the keys of a large deletion.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn known_digest(&self) -> Option<u64> {
+        self.kv.known_digest().map(|(_, digest)| digest)
+    }
+
     /// How much is waiting for the clients that watch.
     #[must_use]
     pub fn watch_backlog(&self) -> WatchBacklog {
@@ -277,7 +291,11 @@ impl StateMachine for StoreMachine {
     }
 
     fn wants_checkpoint(&self) -> bool {
-        self.snapshot_requests.wants_checkpoint() || self.link.shrink_wanted.load(Relaxed) || self.wants_sweep()
+        // After a large deletion, members cannot compare their states until a checkpoint has computed the digest.
+        self.kv.known_digest().is_none()
+            || self.snapshot_requests.wants_checkpoint()
+            || self.link.shrink_wanted.load(Relaxed)
+            || self.wants_sweep()
     }
 
     fn begin_checkpoint(
@@ -316,6 +334,7 @@ impl StateMachine for StoreMachine {
     }
 
     fn finish_checkpoint(&mut self, done: Done) -> Result<(), MachineError> {
+        let lacked_digest = self.kv.known_digest().is_none();
         let format_before = self.kv.file_format();
         (self.options.discard)(self.kv.finish_checkpoint(done.kv));
         if self.kv.file_format() > format_before {
@@ -327,6 +346,9 @@ impl StateMachine for StoreMachine {
             );
         }
         self.checkpointed = done.meta;
+        if lacked_digest {
+            self.corruption.mark(&self.kv);
+        }
         self.lost = false;
         self.link.stateless.store(false, Relaxed);
         if done.rewritten {

@@ -5,151 +5,158 @@
 //! replace, refusals, leases and alarms.
 
 use bytes::Bytes;
-use kontiki_checksummed_file::lock::read;
+use kontiki_checksummed_file::lock::{read, write};
 
-use crate::apply::recorder::Replaced;
+use crate::apply::recorder::Recorder;
+use crate::apply::state::State;
 use crate::error::{KvError, OperationError};
+use crate::memory::digest_backlog::DigestBacklog;
+use crate::memory::range_tombstone::RangeTombstone;
+use crate::read::deleted_keys::DeletedKeys;
 use crate::read::versions;
-use crate::read::view::View;
 use crate::request::codec::{alarm_byte, encode_member};
 use crate::request::{AuthReply, Command, Event, EventKind, KeyValue, Outcome, Reply};
+use crate::rows::digest::{self, Digest, DigestInput};
 use crate::rows::key;
-use crate::rows::large_value::SMALL_BYTES_MAX;
 
-/// An odd number with about half of its bits set. The choice was arbitrary, but it is part of the format.
-const FACTOR: u64 = 0x9e6c_63d0_876a_3f6b;
-
-/// The digest.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Digest(u64);
-
-impl Digest {
-    /// Continues from a value.
-    pub(crate) fn of(value: u64) -> Digest {
-        Digest(value)
-    }
-
-    pub(crate) fn value(self) -> u64 {
-        self.0
-    }
-
-    /// Adds a command that was applied. `compacted` is the compacted revision after it. Only the first `shown` events
-    /// are used. The other changes are read from `view`, and `replaced` has their previous versions.
-    pub(crate) fn add(
+impl State {
+    /// Adds the command that was just applied to the digest, or to the backlog if the digest cannot be computed yet.
+    pub(crate) fn add_to_digest(
         &mut self,
-        index: u64,
-        compacted: i64,
         command: &Command,
         outcome: &Outcome,
-        (shown, replaced): (usize, &[Replaced]),
-        view: &View,
+        recorder: &Recorder,
     ) -> Result<(), KvError> {
-        self.words([index, outcome.revision as u64, compacted as u64]);
+        let mut backlog = match self.digest {
+            Some(mut digest) if recorder.range_tombstones.is_empty() => {
+                self.feed(&mut digest, command, outcome, recorder, |_, _| ())?;
+                self.digest = Some(digest);
+                return Ok(());
+            }
+            Some(digest) => DigestBacklog::starting_at(digest),
+            None => std::mem::take(&mut write(&self.view.active).digest_backlog),
+        };
+        self.digest = None;
+        let fed = self.feed(&mut backlog, command, outcome, recorder, DigestBacklog::push_deletions);
+        write(&self.view.active).digest_backlog = backlog;
+        fed
+    }
+
+    /// Only the events that show previous values are used. The other changes are read from the active layer.
+    fn feed<I: DigestInput>(
+        &self,
+        input: &mut I,
+        command: &Command,
+        outcome: &Outcome,
+        recorder: &Recorder,
+        add_deletions: impl Fn(&mut I, &RangeTombstone),
+    ) -> Result<(), KvError> {
+        input.words([self.index, outcome.revision as u64, self.compacted as u64]);
         match &outcome.result {
-            Ok(reply) => self.reply(reply, command),
-            Err(refusal) => self.words([u64::MAX, refusal_code(*refusal)]),
+            Ok(reply) => add_reply(input, reply, command),
+            Err(refusal) => input.words([u64::MAX, refusal_code(*refusal)]),
         }
-        self.word((shown + replaced.len()) as u64);
-        outcome.events[..shown].iter().for_each(|event| self.event(event, event.prev_kv.as_ref()));
-        if replaced.is_empty() {
-            return Ok(());
+        input.word(recorder.changes());
+        outcome.events[..recorder.shown].iter().for_each(|event| add_event(input, event, event.prev_kv.as_ref()));
+        let mut tombstones = recorder.range_tombstones.iter().peekable();
+        if !recorder.replaced.is_empty() {
+            let memtable = read(&self.view.active);
+            let mut versions = memtable.since((outcome.revision, recorder.shown as u32));
+            for replaced in &recorder.replaced {
+                let change = versions.next().expect("each of these changes has written one version");
+                while let Some(tombstone) = tombstones.next_if(|range| range.first < change.stored.place) {
+                    add_deletions(input, tombstone);
+                }
+                let key = Bytes::from(key::user_key(memtable.prefix(change)));
+                let previous = replaced.key_value(&key);
+                let version = versions::open(&self.view.base, &change.stored, true)?;
+                add_event(input, &version.event(key), previous.as_ref());
+            }
         }
-        let memtable = read(&view.active);
-        let changes = &memtable.versions()[memtable.versions().len() - replaced.len()..];
-        assert_eq!(changes[0].stored.place, (outcome.revision, shown as u32), "each change has written one version");
-        for (change, replaced) in changes.iter().zip(replaced) {
-            let key = Bytes::from(key::user_key(memtable.prefix(change)));
-            let previous = replaced.key_value(&key);
-            self.event(&versions::open(&view.base, &change.stored, true)?.event(key), previous.as_ref());
-        }
+        tombstones.for_each(|tombstone| add_deletions(input, tombstone));
         Ok(())
     }
 
-    /// Adds the parts of a response that the events do not contain.
-    fn reply(&mut self, reply: &Reply, command: &Command) {
-        match reply {
-            Reply::Put(_) => self.word(1),
-            Reply::DeleteRange(reply) => self.words([2, reply.deleted as u64]),
-            Reply::Txn(reply) => self.words([3, u64::from(reply.succeeded)]),
-            Reply::Compact => self.word(4),
-            Reply::LeaseGrant { id, ttl } => self.words([5, *id as u64, *ttl as u64]),
-            Reply::LeaseRevoke => self.word(6),
-            Reply::Alarm(changed) => {
-                self.word(7);
-                changed.iter().for_each(|(member, alarm)| self.words([*member, u64::from(alarm_byte(*alarm))]));
-            }
-            Reply::MemberAttributes => self.word(8),
-            Reply::LeaseCheckpoint => self.word(50),
-            Reply::ClusterVersion => self.word(52),
-            Reply::Downgrade => self.word(53),
-            Reply::Auth(AuthReply::Done) => self.word(9),
-            Reply::Auth(AuthReply::Issued { index }) => self.words([10, *index]),
-            Reply::Membership => self.word(40),
+    /// Hashes the backlog, if checkpoints have written all range tombstones.
+    pub(crate) fn catch_up_digest(&mut self) {
+        if self.digest.is_some() || self.is_stand_in || self.view.frozen.is_some() {
+            return;
         }
-        match command {
-            Command::MemberAttributes(member) => self.bytes(&encode_member(member)),
-            Command::LeaseRevoke { id } | Command::LeaseExpire { id, .. } => self.word(*id as u64),
-            Command::LeaseCheckpoint { .. } | Command::ClusterVersion(_) | Command::Downgrade(_) => {
-                self.bytes(&command.encode());
-            }
-            Command::Auth(_) | Command::Membership(_) => self.bytes(&command.encode()),
-            Command::Put(_)
-            | Command::DeleteRange(_)
-            | Command::Txn(_)
-            | Command::Compact { .. }
-            | Command::LeaseGrant { .. }
-            | Command::Alarm { .. } => {} // the response, the revisions and the events contain everything
+        if read(&self.view.active).range_tombstones().is_empty() {
+            self.digest = Some(self.compute_digest().expect("only range tombstones make this read the file"));
+            write(&self.view.active).digest_backlog = DigestBacklog::default();
         }
     }
 
-    fn event(&mut self, event: &Event, previous: Option<&KeyValue>) {
-        self.word(match event.kind {
-            EventKind::Put => 1,
-            EventKind::Delete => 2,
-        });
-        self.key_value(&event.kv);
-        match previous {
-            // The previous value is not included, because not every member has read it. So the digest does not notice
-            // if a value changed in the memory of one member and is then replaced.
-            Some(previous) => self.version(previous, &[]),
-            None => self.word(u64::MAX),
+    /// The digest, even if that requires reading all keys that range tombstones have deleted. The caller's lock of the
+    /// state must keep all writers away from the memtables, because this locks them recursively.
+    pub(crate) fn compute_digest(&self) -> Result<Digest, KvError> {
+        if let Some(digest) = self.digest {
+            return Ok(digest);
         }
-    }
-
-    fn key_value(&mut self, kv: &KeyValue) {
-        self.version(kv, &kv.value);
-    }
-
-    fn version(&mut self, kv: &KeyValue, value: &[u8]) {
-        self.bytes(&kv.key);
-        if value.len() > SMALL_BYTES_MAX {
-            self.words([value.len() as u64, u64::from(crc32c::crc32c(value))]);
-        } else {
-            self.bytes(value);
+        assert!(!self.is_stand_in, "the backlog has commands that a stand-in does not know of");
+        let mut digest = Digest::of(self.view.base.mark().digest);
+        for memtable in self.view.frozen.iter().chain([&self.view.active]) {
+            digest = read(memtable).digest_backlog.replay(digest, |digest, tombstone| {
+                let mut keys = DeletedKeys::new(&self.view, tombstone, false);
+                while let Some(deleted) = keys.next()? {
+                    digest.deletion(&key::user_key(deleted.prefix), tombstone.revision(), deleted.previous);
+                }
+                Ok::<(), KvError>(())
+            })?;
         }
-        self.words([kv.create_revision, kv.mod_revision, kv.version, kv.lease].map(|number| number as u64));
+        Ok(digest)
     }
+}
 
-    /// The length is included, so that no byte can move from one string to the next unnoticed.
-    fn bytes(&mut self, bytes: &[u8]) {
-        self.word(bytes.len() as u64);
-        let (words, rest) = bytes.as_chunks::<8>();
-        words.iter().for_each(|&word| self.word(u64::from_le_bytes(word)));
-        if !rest.is_empty() {
-            let mut last = [0; 8];
-            last[..rest.len()].copy_from_slice(rest);
-            self.word(u64::from_le_bytes(last));
+/// Adds the parts of a response that the events do not contain.
+fn add_reply(input: &mut impl DigestInput, reply: &Reply, command: &Command) {
+    match reply {
+        Reply::Put(_) => input.word(1),
+        Reply::DeleteRange(reply) => input.words([2, reply.deleted as u64]),
+        Reply::Txn(reply) => input.words([3, u64::from(reply.succeeded)]),
+        Reply::Compact => input.word(4),
+        Reply::LeaseGrant { id, ttl } => input.words([5, *id as u64, *ttl as u64]),
+        Reply::LeaseRevoke => input.word(6),
+        Reply::Alarm(changed) => {
+            input.word(7);
+            changed.iter().for_each(|(member, alarm)| input.words([*member, u64::from(alarm_byte(*alarm))]));
         }
+        Reply::MemberAttributes => input.word(8),
+        Reply::LeaseCheckpoint => input.word(50),
+        Reply::ClusterVersion => input.word(52),
+        Reply::Downgrade => input.word(53),
+        Reply::Auth(AuthReply::Done) => input.word(9),
+        Reply::Auth(AuthReply::Issued { index }) => input.words([10, *index]),
+        Reply::Membership => input.word(40),
     }
-
-    fn words<const N: usize>(&mut self, words: [u64; N]) {
-        words.into_iter().for_each(|word| self.word(word));
+    match command {
+        Command::MemberAttributes(member) => input.bytes(&encode_member(member)),
+        Command::LeaseRevoke { id } | Command::LeaseExpire { id, .. } => input.word(*id as u64),
+        Command::LeaseCheckpoint { .. } | Command::ClusterVersion(_) | Command::Downgrade(_) => {
+            input.bytes(&command.encode());
+        }
+        Command::Auth(_) | Command::Membership(_) => input.bytes(&command.encode()),
+        Command::Put(_)
+        | Command::DeleteRange(_)
+        | Command::Txn(_)
+        | Command::Compact { .. }
+        | Command::LeaseGrant { .. }
+        | Command::Alarm { .. } => {} // the response, the revisions and the events contain everything
     }
+}
 
-    /// Both steps can be reversed, so a difference is never lost at once. Only later words could hide it, by chance.
-    fn word(&mut self, word: u64) {
-        let mixed = (self.0 ^ word).wrapping_mul(FACTOR);
-        self.0 = (mixed ^ (mixed >> 29)).wrapping_add(FACTOR);
+fn add_event(input: &mut impl DigestInput, event: &Event, previous: Option<&KeyValue>) {
+    input.word(match event.kind {
+        EventKind::Put => digest::PUT,
+        EventKind::Delete => digest::DELETE,
+    });
+    input.key_value(&event.kv, &event.kv.value);
+    match previous {
+        // The previous value is not included, because not every member has read it. So the digest does not notice if a
+        // value changed in the memory of one member and is then replaced.
+        Some(previous) => input.key_value(previous, &[]),
+        None => input.word(u64::MAX),
     }
 }
 

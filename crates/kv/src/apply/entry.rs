@@ -37,18 +37,18 @@ impl State {
                 return Err(error);
             }
         };
-        let Recorder { events, shown, replaced, left_out, response, .. } = recorder;
-        self.unlisted += (shown + replaced.len() - events.len()) as u64;
+        let events = std::mem::take(&mut recorder.events);
+        self.unlisted += recorder.changes() - events.len() as u64;
         let mut outcome = Outcome { result, revision: self.revision, events };
-        if let Err(error) = self.digest.add(index, self.compacted, command, &outcome, (shown, &replaced), &self.view) {
+        if let Err(error) = self.add_to_digest(command, &outcome, &recorder) {
             self.stopped = true;
             return Err(error);
         }
         self.journal.note(index, command, &outcome);
-        for event in left_out {
+        for event in recorder.left_out {
             outcome.events[event].prev_kv = None;
         }
-        if awaited && response.is_exceeded() {
+        if awaited && recorder.response.is_exceeded() {
             outcome.result = Err(OperationError::AnswerTooLarge); // the changes are the same on every member
         }
         Ok(outcome)

@@ -1,5 +1,7 @@
 //! Writes a revision: new versions of keys, their leases, and the events.
 
+mod large_deletion;
+
 use bytes::Bytes;
 use kontiki_checksummed_file::lock::write;
 
@@ -128,7 +130,7 @@ impl<'s> RevisionWriter<'s> {
         Ok(())
     }
 
-    /// Deletes the keys of a range one by one. Only what the events and the response show stays in memory.
+    /// Deletes the keys of a range. Only what the events and the response show stays in memory.
     pub(crate) fn delete_keys(&mut self, request: &DeleteRangeRequest) -> Result<DeleteRangeReply, KvError> {
         let mut reply = DeleteRangeReply::default();
         match span(&request.range) {
@@ -139,15 +141,19 @@ impl<'s> RevisionWriter<'s> {
             }
             Span::Many(start, end) if end.is_some_and(|end| end <= start) => {}
             Span::Many(start, end) => {
-                // The scan has already moved past a key when that is deleted.
-                let (from, to) = (key::prefix(start), end.map(key::prefix));
-                let values = self.needs_deleted_values(request);
-                let mut scan = KeyScan::new(&self.state.view, &from, to, self.main, 64, values);
-                while let Some((prefix, version)) = scan.next()? {
-                    let key = Bytes::from(key::user_key(prefix));
-                    self.delete_into(&mut reply, request, key, version, InFile::Unknown)?;
-                    if values && !self.needs_deleted_values(request) {
-                        scan.leave_out_values();
+                if let Some(reply) = self.delete_with_tombstone(request, end)? {
+                    return Ok(reply);
+                }
+                for part in self.state.fences.occupied(start, end) {
+                    // The scan has already moved past a key when that is deleted.
+                    let values = self.needs_deleted_values(request);
+                    let mut scan = KeyScan::new(&self.state.view, &part.from, part.to, self.main, 64, values);
+                    while let Some((prefix, version)) = scan.next()? {
+                        let key = Bytes::from(key::user_key(prefix));
+                        self.delete_into(&mut reply, request, key, version, InFile::Unknown)?;
+                        if values && !self.needs_deleted_values(request) {
+                            scan.leave_out_values();
+                        }
                     }
                 }
             }

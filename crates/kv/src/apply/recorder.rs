@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 
+use crate::memory::range_tombstone::RangeTombstone;
 use crate::read::budget::Budget;
 use crate::request::{Event, EventKind, KeyValue};
 
@@ -51,8 +52,10 @@ pub(crate) struct Recorder {
     events_max: usize,
     /// The number of events, from the first one on, that show previous values.
     pub shown: usize,
-    /// One for each change after these, whether it has an event or not.
+    /// One for each version that is written after these, whether it has an event or not.
     pub replaced: Vec<Replaced>,
+    /// The deletions that have written no versions. Neither they nor later changes have events.
+    pub range_tombstones: Vec<RangeTombstone>,
     /// The positions of shown events whose previous value was not read.
     pub left_out: Vec<usize>,
     previous_bytes: usize,
@@ -67,6 +70,7 @@ impl Recorder {
             events_max: usize::MAX,
             shown: 0,
             replaced: Vec::new(),
+            range_tombstones: Vec::new(),
             left_out: Vec::new(),
             previous_bytes: 0,
             response: Budget::of(if awaited { ANSWER_BYTES_MAX } else { 0 }),
@@ -81,6 +85,18 @@ impl Recorder {
     /// True if the next event shows its previous value. Once this is false, it stays so.
     pub(crate) fn shows_next(&self) -> bool {
         self.previous_bytes <= PREVIOUS_BYTES_MAX && self.events.len() < self.events_max
+    }
+
+    /// Adds the deletions of a range tombstone.
+    pub(crate) fn range_tombstone(&mut self, tombstone: RangeTombstone) {
+        self.events_max = self.events.len();
+        self.range_tombstones.push(tombstone);
+    }
+
+    /// The number of changes, with or without events.
+    pub(crate) fn changes(&self) -> u64 {
+        let in_ranges: u64 = self.range_tombstones.iter().map(|tombstone| u64::from(tombstone.count)).sum();
+        (self.shown + self.replaced.len()) as u64 + in_ranges
     }
 
     /// Adds an event, with the previous value as long as there is room for it.

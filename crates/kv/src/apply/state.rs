@@ -7,7 +7,6 @@ use bytes::Bytes;
 use kontiki_checksummed_file::lock::write;
 
 use crate::apply::auth::{Auth, SharedAuth};
-use crate::apply::digest::Digest;
 use crate::apply::journal::Journal;
 use crate::error::KvError;
 use crate::file::base::{Base, Mark};
@@ -19,6 +18,7 @@ use crate::read::row_scan::RowScan;
 use crate::read::view::View;
 use crate::request::codec::{alarm_of, decode_level};
 use crate::request::{Alarm, FeatureLevel};
+use crate::rows::digest::Digest;
 use crate::table::Table;
 
 /// The row with the version that all members support.
@@ -41,8 +41,8 @@ pub(crate) struct State {
     pub fences: Fences,
     /// Memory for the rows of new versions.
     pub arena: Arena,
-    /// The digest of everything that was applied.
-    pub digest: Digest,
+    /// The digest of everything that was applied. None while a layer in memory has a range tombstone.
+    pub digest: Option<Digest>,
     /// Users, roles and tokens. They are also in their tables.
     pub auth: SharedAuth,
     /// The alarms that are raised. They are also in their table, but every command needs them.
@@ -55,6 +55,8 @@ pub(crate) struct State {
     pub events_max: usize,
     /// The number of events that were left out because of this, since somebody last asked.
     pub unlisted: u64,
+    /// A deletion of at least this many keys uses a range tombstone. None if no deletion does.
+    pub range_tombstone_keys_min: Option<u32>,
     /// True after a command failed half way. Nothing more may be applied.
     pub stopped: bool,
     /// True if this only serves reads while another thread applies commands to the real state.
@@ -68,7 +70,7 @@ impl State {
         let view = View::of_base(Arc::new(base));
         let fences = Fences::load(&view)?;
         let alarms = alarms(&view)?.into_iter().map(|(member, alarm)| (alarm, member)).collect();
-        let digest = Digest::of(digest);
+        let digest = Some(Digest::of(digest));
         let auth = SharedAuth(Arc::new(Auth::load(&view)?));
         let (shows_previous, stopped) = (true, false);
         let arena = Arena::default();
@@ -84,6 +86,7 @@ impl State {
             auth,
             events_max: usize::MAX,
             unlisted: 0,
+            range_tombstone_keys_min: None,
             alarms,
             journal: Journal::default(),
             shows_previous,
@@ -121,6 +124,7 @@ impl State {
         std::mem::swap(&mut self.journal, &mut stand_in.journal);
         // A checkpoint may have finished meanwhile. That changes where rows are found, but not the rows.
         std::mem::swap(&mut self.view, &mut stand_in.view);
+        self.catch_up_digest();
     }
 
     /// What reads see between two commands.

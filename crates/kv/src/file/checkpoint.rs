@@ -1,6 +1,7 @@
 //! A checkpoint writes what is in memory to the file, in one durable transaction that also records the position in the
 //! log. Commands do not wait for it: they write to new tables in memory meanwhile.
 
+mod deletions;
 mod memory;
 
 use std::sync::Arc;
@@ -31,7 +32,8 @@ pub struct Checkpoint {
     /// Fences that changed, with their counts; none for those that were removed.
     pub(crate) fences: Vec<(Box<[u8]>, Option<u32>)>,
     pub(crate) base: Arc<Base>,
-    /// The mark of the new checkpoint. `swept` and `bytes` still have the values of the previous one.
+    /// The mark of the new checkpoint. `swept` and `bytes` still have the values of the previous one, and so has
+    /// `digest` if the layer has range tombstones.
     pub(crate) mark: Mark,
     pub(crate) opaque: Bytes,
     /// Where the log has entries with large values.
@@ -111,7 +113,7 @@ impl Checkpoint {
         let pace = Pace::new(&frozen, self.active, rest);
         let mut writer = MemoryWriter::new(file, &frozen, pace);
         let had_pending = self.base.has_pending();
-        let (transaction, has_pending) = writer.write(had_pending, &in_log, &mut segments)?;
+        let (transaction, has_pending) = writer.write(had_pending, &in_log, &mut segments, &mut mark.digest)?;
         let mut written = writer.finish();
         drop(frozen);
         written.fences(&transaction, self.fences)?;

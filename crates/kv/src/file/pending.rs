@@ -8,12 +8,12 @@
 use std::iter::Peekable;
 
 use redb::{
-    Range, ReadOnlyTable, ReadTransaction, ReadableTable, ReadableTableMetadata, TableDefinition, TableError,
-    WriteTransaction,
+    AccessGuard, Range, ReadOnlyTable, ReadTransaction, ReadableTable, ReadableTableMetadata, TableDefinition,
+    TableError, WriteTransaction,
 };
 
 use crate::error::{KvError, storage};
-use crate::file::base::{File, Guard, RowTable, open_table};
+use crate::file::base::{File, RowTable, open_table};
 use crate::file::pace::Pace;
 use crate::table::Table;
 
@@ -21,7 +21,10 @@ use crate::table::Table;
 pub(crate) type ReadTable = ReadOnlyTable<&'static [u8], &'static [u8]>;
 
 /// Some of its rows, in order.
-pub(crate) type ReadRange = Range<'static, &'static [u8], &'static [u8]>;
+pub(crate) type ReadRange = Rows<'static>;
+
+/// Some rows of a table that is being read or changed.
+type Rows<'t> = Range<'t, &'static [u8], &'static [u8]>;
 
 /// The small table. It exists only while it has rows.
 const PENDING: TableDefinition<'static, &'static [u8], &'static [u8]> = TableDefinition::new("pending_keys");
@@ -141,19 +144,19 @@ fn move_some(
 }
 
 /// The rows of two tables in the order of keys. Where both have a key, the newer table's row counts.
-pub(crate) struct Merged {
-    rows: Peekable<ReadRange>,
-    newer: Option<Peekable<ReadRange>>,
+pub(crate) struct Merged<'t> {
+    rows: Peekable<Rows<'t>>,
+    newer: Option<Peekable<Rows<'t>>>,
 }
 
-impl Merged {
-    pub(crate) fn new(rows: ReadRange, newer: Option<ReadRange>) -> Merged {
+impl<'t> Merged<'t> {
+    pub(crate) fn new(rows: Rows<'t>, newer: Option<Rows<'t>>) -> Merged<'t> {
         Merged { rows: rows.peekable(), newer: newer.map(Iterator::peekable) }
     }
 }
 
-impl Iterator for Merged {
-    type Item = Result<(Guard, Guard), redb::StorageError>;
+impl<'t> Iterator for Merged<'t> {
+    type Item = Result<(AccessGuard<'t, &'static [u8]>, AccessGuard<'t, &'static [u8]>), redb::StorageError>;
 
     fn next(&mut self) -> Option<Self::Item> {
         let Some(newer) = &mut self.newer else { return self.rows.next() };

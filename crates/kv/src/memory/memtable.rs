@@ -7,6 +7,9 @@ use std::sync::{Arc, RwLock};
 
 use bytes::Bytes;
 
+use crate::memory::digest_backlog::DigestBacklog;
+use crate::memory::range_tombstone::RangeTombstone;
+use crate::rows::key;
 use crate::rows::place::{ChainTip, ChangePosition, Links};
 use crate::rows::stored::StoredVersion;
 use crate::table::Table;
@@ -36,6 +39,10 @@ pub(crate) struct Memtable {
     /// Versions with large values: the index of the log entry, and the position in the list.
     large: Vec<(u64, usize)>,
     tables: [Rows; Table::ALL.len()],
+    /// In the order of history. They hide older versions of all layers, and rows of `lease_keys` in older layers.
+    range_tombstones: Vec<RangeTombstone>,
+    /// Empty while the digest is known.
+    pub digest_backlog: DigestBacklog,
     bytes: usize,
 }
 
@@ -49,6 +56,17 @@ pub(crate) enum InFile {
     /// The end of the chain in the head, and the length of the head. Nothing changes the head before this layer is
     /// written out.
     Known(ChainTip<ChangePosition>, u32),
+}
+
+/// What a layer knows of a key.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Lookup<'m> {
+    /// Its newest version, which may be a deletion.
+    Version(&'m StoredVersion),
+    /// The key does not exist, because a range tombstone is newer than all of its versions.
+    InDeletedRange,
+    /// The older layers decide.
+    Unknown,
 }
 
 /// The tables of a layer, shared with its readers.
@@ -83,6 +101,43 @@ impl Memtable {
             }
         };
         self.versions.push(ListedVersion { stored: version, chain, links });
+    }
+
+    /// Adds a range tombstone, and detaches the keys in its range that this layer has attached to leases.
+    pub(crate) fn push_range_tombstone(&mut self, tombstone: RangeTombstone) {
+        let mut prefix = Vec::new();
+        for (row_key, row) in &mut self.tables[Table::LeaseKeys as usize] {
+            prefix.clear();
+            key::put_prefix(&mut prefix, &row_key[size_of::<i64>()..]);
+            if tombstone.covers(&prefix) {
+                *row = None;
+            }
+        }
+        self.bytes += tombstone.from.len() + tombstone.to.as_ref().map_or(0, Bytes::len) + VERSION_OVERHEAD;
+        self.range_tombstones.push(tombstone);
+    }
+
+    pub(crate) fn range_tombstones(&self) -> &[RangeTombstone] {
+        &self.range_tombstones
+    }
+
+    /// What this layer knows of a key at a place in history.
+    pub(crate) fn lookup(&self, prefix: &[u8], place: ChangePosition) -> Lookup<'_> {
+        let version = self.at(prefix, place);
+        let written = version.map_or((0, 0), |version| version.place);
+        if self.range_tombstones.iter().any(|tombstone| tombstone.first <= place && tombstone.hides(prefix, written)) {
+            return Lookup::InDeletedRange;
+        }
+        version.map_or(Lookup::Unknown, Lookup::Version)
+    }
+
+    /// A layer with only these versions of this one, which assumes nothing about the state file.
+    pub(crate) fn excerpt(&self, versions: &[ListedVersion]) -> Memtable {
+        let mut excerpt = Memtable::default();
+        for version in versions {
+            excerpt.push(self.prefix(version), version.stored.clone(), 0, InFile::Unknown);
+        }
+        excerpt
     }
 
     /// All versions in this layer, in order.
@@ -157,7 +212,7 @@ impl Memtable {
     }
 
     /// The newest version of a key at or before a place, if this layer has one.
-    pub(crate) fn at(&self, prefix: &[u8], place: ChangePosition) -> Option<&StoredVersion> {
+    fn at(&self, prefix: &[u8], place: ChangePosition) -> Option<&StoredVersion> {
         let chain = self.chains.find(prefix)?;
         self.newest(&self.chains.list[chain as usize], place)
     }

@@ -3,4 +3,6 @@
 //! This directory must not know the state file, nor which commands wrote the rows.
 
 pub(crate) mod arena;
+pub(crate) mod digest_backlog;
 pub(crate) mod memtable;
+pub(crate) mod range_tombstone;

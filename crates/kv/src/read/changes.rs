@@ -7,11 +7,13 @@ use bytes::Bytes;
 use kontiki_checksummed_file::lock::read;
 
 use crate::error::KvError;
+use crate::memory::memtable::SharedMemtable;
+use crate::read::deleted_keys::{DeletedKey, DeletedKeys};
 use crate::read::view::View;
 use crate::rows::change::Change;
-use crate::rows::key;
 use crate::rows::place::{ChangePosition, Links};
 use crate::rows::stored::StoredVersion;
+use crate::rows::{key, record};
 use crate::table::Table;
 
 /// Versions that are taken from a layer at a time. This limits how long a table in memory is locked.
@@ -26,6 +28,16 @@ pub(crate) struct Written {
     pub previous: Option<ChangePosition>,
 }
 
+impl From<DeletedKey<'_>> for Written {
+    fn from(deleted: DeletedKey<'_>) -> Written {
+        Written {
+            key: key::user_key(deleted.prefix).into(),
+            version: StoredVersion::new(deleted.place, record::tombstone()),
+            previous: Some(deleted.previous.place()),
+        }
+    }
+}
+
 /// The versions from a revision on.
 #[derive(Debug)]
 pub(crate) struct Changes<'v> {
@@ -34,11 +46,13 @@ pub(crate) struct Changes<'v> {
     layer: usize,
     next: ChangePosition,
     page: VecDeque<Written>,
+    /// The rest of the range tombstone that is being read.
+    deleted: Option<DeletedKeys>,
 }
 
 impl<'v> Changes<'v> {
     pub(crate) fn from(view: &'v View, revision: i64) -> Changes<'v> {
-        Changes { view, layer: 0, next: (revision.max(0), 0), page: VecDeque::new() }
+        Changes { view, layer: 0, next: (revision.max(0), 0), page: VecDeque::new(), deleted: None }
     }
 
     /// The next version.
@@ -73,13 +87,39 @@ impl<'v> Changes<'v> {
             1 => self.view.frozen.as_ref(),
             _ => Some(&self.view.active),
         };
-        if let Some(memtable) = memtable {
-            let memtable = read(memtable);
-            for version in memtable.since(self.next).take(PAGE_CHANGES) {
-                let key = Bytes::from(key::user_key(memtable.prefix(version)));
-                let previous = memtable.links(version, Links::default()).previous;
-                self.page.push_back(Written { key, version: version.stored.clone(), previous });
+        memtable.map_or(Ok(()), |memtable| self.fill_from_memory(memtable))
+    }
+
+    fn fill_from_memory(&mut self, memtable: &SharedMemtable) -> Result<(), KvError> {
+        self.fill_from_tombstone()?;
+        if !self.page.is_empty() {
+            return Ok(());
+        }
+        let memtable = read(memtable);
+        let tombstone = memtable.range_tombstones().iter().find(|range| range.first >= self.next).cloned();
+        for version in memtable.since(self.next).take(PAGE_CHANGES) {
+            if tombstone.as_ref().is_some_and(|range| range.first < version.stored.place) {
+                break;
             }
+            let key = Bytes::from(key::user_key(memtable.prefix(version)));
+            // This link can lead past a range tombstone, but only from a put that creates its key. Nobody follows that.
+            let previous = memtable.links(version, Links::default()).previous;
+            self.page.push_back(Written { key, version: version.stored.clone(), previous });
+        }
+        drop(memtable); // the scan of the deleted keys locks it again
+        if self.page.is_empty() {
+            self.deleted = tombstone.map(|range| DeletedKeys::new(self.view, &range, false));
+            self.fill_from_tombstone()?;
+        }
+        Ok(())
+    }
+
+    fn fill_from_tombstone(&mut self) -> Result<(), KvError> {
+        let Some(keys) = &mut self.deleted else { return Ok(()) };
+        while self.page.len() < PAGE_CHANGES
+            && let Some(deleted) = keys.next()?
+        {
+            self.page.push_back(deleted.into());
         }
         Ok(())
     }

@@ -7,6 +7,8 @@
 //! with each checkpoint, so that a restart does not have to count. Where they are depends on the history of this
 //! member, and never shows in a response.
 
+mod clearing;
+
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
@@ -25,7 +27,7 @@ const LIVE_MAX: u32 = if cfg!(test) { 8 } else { 128 };
 const LIVE_MIN: u32 = if cfg!(test) { 3 } else { LIVE_MAX / 5 };
 
 /// The blocks.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Fences {
     /// By fence. The first fence is empty, so every key is in a block. A stand-in shares them until they change.
     blocks: Arc<BTreeMap<Box<[u8]>, Block>>,
@@ -35,6 +37,8 @@ pub(crate) struct Fences {
     removed: Vec<Box<[u8]>>,
     /// Blocks that have too many keys.
     oversize: Vec<Oversize>,
+    /// Fences of `blocks` that stay even if their block is empty, each with the revision that has emptied the block.
+    retained: BTreeMap<Box<[u8]>, i64>,
 }
 
 /// A block that has too many keys.
@@ -84,17 +88,20 @@ pub(crate) fn decode_live(row: &[u8]) -> Result<u32, KvError> {
 impl Fences {
     /// Loads the fences of the last checkpoint.
     pub(crate) fn load(view: &View) -> Result<Fences, KvError> {
-        let mut blocks = BTreeMap::from([(Box::default(), Block::default())]);
+        let mut blocks = BTreeMap::from([(Box::<[u8]>::default(), Block::default())]);
         for row in RowScan::all(view, Table::Fences) {
             let (fence, row) = row?;
             blocks.insert(fence, Block { live: decode_live(&row)?, dirty: false });
         }
-        Ok(Fences { blocks: Arc::new(blocks), dirty: Vec::new(), removed: Vec::new(), oversize: Vec::new() })
+        // The file does not say when a block was emptied, so this assumes the latest possible revision.
+        let empty = blocks.iter().filter(|(fence, block)| block.live == 0 && !fence.is_empty());
+        let retained = empty.map(|(fence, _)| (fence.clone(), view.base.mark().revision)).collect();
+        Ok(Fences { blocks: Arc::new(blocks), retained, ..Fences::default() })
     }
 
     /// A copy of the blocks that is used only to count keys.
     pub(crate) fn for_readers(&self) -> Fences {
-        Fences { blocks: Arc::clone(&self.blocks), dirty: Vec::new(), removed: Vec::new(), oversize: Vec::new() }
+        Fences { blocks: Arc::clone(&self.blocks), ..Fences::default() }
     }
 
     /// Counts a new key.
@@ -181,7 +188,7 @@ impl Fences {
     fn join(&mut self, key: &[u8]) {
         let mut before = self.blocks.range::<[u8], _>((Bound::Unbounded, Bound::Included(key))).rev();
         let (Some((fence, block)), Some((_, previous))) = (before.next(), before.next()) else { return };
-        if block.live + previous.live > LIVE_MAX / 2 {
+        if block.live + previous.live > LIVE_MAX / 2 || self.retained.contains_key(fence) {
             return;
         }
         let (fence, live) = (fence.clone(), block.live);
@@ -213,6 +220,13 @@ impl Fences {
         assert_eq!(rank, live, "a block's count is the number of live keys between its fences");
         let (new, kept) = if key::user_key(&last) == key { (key.to_vec(), live - 1) } else { (middle, live / 2) };
         self.change(&fence, |_| kept);
+        // After a large transaction, both halves can still be too large, and no later key would make them split.
+        if live - kept > LIVE_MAX {
+            self.oversize.push(Oversize { fence: new.clone().into(), key: Box::default() });
+        }
+        if kept > LIVE_MAX {
+            self.oversize.push(Oversize { fence, key: Box::default() });
+        }
         self.dirty.push(new.clone().into());
         Arc::make_mut(&mut self.blocks).insert(new.into(), Block { live: live - kept, dirty: true });
         Ok(())

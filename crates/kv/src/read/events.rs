@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use crate::error::{Failure, KvError, OperationError};
+use crate::memory::range_tombstone::RangeTombstone;
 use crate::read::changes::{Changes, Written};
+use crate::read::deleted_keys::DeletedKeys;
 use crate::read::key_scan::KeyScan;
 use crate::read::moment::Moment;
 use crate::read::versions;
@@ -86,7 +88,7 @@ pub(crate) fn events_in_range(
         Span::One(_) => Some(key::successor(&from)),
         Span::Many(start, end) => end.map(|end| key::prefix(end.max(start))),
     };
-    let mut scan = KeyScan::new(moment.view, &from, to, main, 64, false).with_deleted();
+    let mut scan = KeyScan::new(moment.view, &from, to.clone(), main, 64, false).with_deleted();
     let mut changed = Vec::new();
     while let Some((prefix, version)) = scan.next()? {
         if version.main == main {
@@ -96,7 +98,27 @@ pub(crate) fn events_in_range(
             return Ok(None);
         }
     }
+    let mut deleted = Vec::new();
+    for whole in moment.view.range_tombstones(|range| range.revision() == main && range.overlaps(&from, to.as_deref()))
+    {
+        // The deletions in this part get too low places, but these are in the right order and within the tombstone.
+        let part = RangeTombstone {
+            from: whole.from.max(Bytes::copy_from_slice(&from)),
+            to: whole.to.into_iter().chain(to.clone().map(Bytes::from)).min(),
+            ..whole
+        };
+        let mut keys = DeletedKeys::new(moment.view, &part, false);
+        while let Some(found) = keys.next()? {
+            deleted.push(Written::from(found));
+            if changed.len() + deleted.len() > most {
+                return Ok(None);
+            }
+        }
+    }
     let mut events = BTreeMap::new();
+    for written in deleted {
+        events.insert(written.version.place.1, event(moment, written)?);
+    }
     for prefix in changed {
         // A transaction can change a key several times.
         let mut last = Some(u32::MAX);

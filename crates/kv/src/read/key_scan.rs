@@ -8,6 +8,7 @@ use kontiki_checksummed_file::lock::read;
 use crate::error::KvError;
 use crate::file::base::Base;
 use crate::memory::memtable::Memtable;
+use crate::memory::range_tombstone::RangeTombstone;
 use crate::pause::pause;
 use crate::read::versions;
 use crate::read::view::View;
@@ -29,6 +30,8 @@ pub(crate) struct KeyScan {
     values: bool,
     /// True if keys whose version is a deletion are returned, too.
     deleted: bool,
+    /// The range tombstones up to `at` that overlap the scan.
+    tombstones: Vec<RangeTombstone>,
     page_keys: usize,
     layers: [LayerPage; 3],
 }
@@ -69,6 +72,7 @@ impl KeyScan {
         }
         KeyScan {
             view: view.clone(),
+            tombstones: view.range_tombstones(|range| range.revision() <= at && range.overlaps(from, to.as_deref())),
             to,
             at,
             values,
@@ -78,7 +82,7 @@ impl KeyScan {
         }
     }
 
-    /// The same scan, which also returns keys that are deleted.
+    /// The same scan, which also returns keys that are deleted, unless a range tombstone hides them.
     pub(crate) fn with_deleted(self) -> KeyScan {
         KeyScan { deleted: true, ..self }
     }
@@ -92,12 +96,15 @@ impl KeyScan {
     pub(crate) fn next(&mut self) -> Result<Option<(&[u8], &mut Version)>, KvError> {
         let chosen = loop {
             for layer in 0..self.layers.len() {
-                if self.layers[layer].is_spent() {
+                // A page that begins in a deleted range is empty.
+                while self.layers[layer].is_spent() && self.layers[layer].next.is_some() {
                     self.refill(layer)?;
                 }
             }
             let Some(chosen) = self.newest_of_smallest() else { return Ok(None) };
-            if self.deleted || !self.layers[chosen].taken().1.tombstone {
+            let (prefix, version) = self.layers[chosen].taken();
+            let is_hidden = self.tombstones.iter().any(|range| range.hides(prefix, version.place()));
+            if !is_hidden && (self.deleted || !version.tombstone) {
                 break chosen;
             }
         };
@@ -137,7 +144,7 @@ impl KeyScan {
         match (layer, &self.view.frozen) {
             (0, _) => layer_page.fill_from_memory(&read(&self.view.active), base, &page)?,
             (1, Some(frozen)) => layer_page.fill_from_memory(&read(frozen), base, &page)?,
-            _ => layer_page.fill_from_base(base, &page)?,
+            _ => layer_page.fill_from_base(base, &page, &self.tombstones)?,
         }
         self.page_keys = (self.page_keys * 2).min(PAGE_KEYS_MAX);
         Ok(())
@@ -202,8 +209,18 @@ impl LayerPage {
         Ok(())
     }
 
-    fn fill_from_base(&mut self, base: &Base, page: &PageRequest<'_>) -> Result<(), KvError> {
+    fn fill_from_base(
+        &mut self,
+        base: &Base,
+        page: &PageRequest<'_>,
+        tombstones: &[RangeTombstone],
+    ) -> Result<(), KvError> {
         base.visit(Table::Keys, &page.from, page.to, |prefix, head| {
+            // Every range tombstone is newer than the whole base, so its range can be skipped.
+            if let Some(deleted) = tombstones.iter().find(|range| range.covers(prefix)) {
+                self.next = deleted.to.as_deref().map(<[u8]>::to_vec);
+                return Ok(false);
+            }
             if self.is_full(page) {
                 self.next = Some(prefix.to_vec());
                 return Ok(false);

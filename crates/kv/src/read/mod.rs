@@ -6,6 +6,7 @@
 pub(crate) mod budget;
 pub(crate) mod changes;
 pub(crate) mod count;
+pub(crate) mod deleted_keys;
 pub(crate) mod events;
 pub(crate) mod key_scan;
 pub(crate) mod moment;

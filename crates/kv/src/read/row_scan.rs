@@ -6,6 +6,7 @@ use kontiki_checksummed_file::lock::read;
 use crate::error::KvError;
 use crate::pause::pause;
 use crate::read::view::View;
+use crate::rows::key;
 use crate::table::Table;
 
 /// Rows that are taken from a layer at a time. This limits how long a table in memory is locked.
@@ -47,7 +48,9 @@ impl<'v> RowScan<'v> {
     fn next_row(&mut self) -> Result<Option<Row>, KvError> {
         loop {
             for layer in 0..self.layers.len() {
-                self.refill(layer)?;
+                while self.layers[layer].rows.is_empty() && self.layers[layer].next.is_some() {
+                    self.refill(layer)?;
+                }
             }
             let heads = self.layers.iter().filter_map(|layer| layer.rows.last());
             let Some(smallest) = heads.map(|(key, _)| key.clone()).min() else { return Ok(None) };
@@ -65,9 +68,6 @@ impl<'v> RowScan<'v> {
     }
 
     fn refill(&mut self, layer: usize) -> Result<(), KvError> {
-        if !self.layers[layer].rows.is_empty() {
-            return Ok(());
-        }
         let Some(from) = self.layers[layer].next.take() else { return Ok(()) };
         pause();
         let to = self.to.as_deref();
@@ -90,6 +90,33 @@ impl<'v> RowScan<'v> {
         }
         rows.reverse();
         self.layers[layer].rows = rows;
+        if self.table == Table::LeaseKeys {
+            self.skip_deleted_keys(layer)?;
+        }
+        Ok(())
+    }
+
+    /// Removes from a layer's page of `lease_keys` the keys that a range tombstone in a newer layer has deleted.
+    fn skip_deleted_keys(&mut self, layer: usize) -> Result<(), KvError> {
+        let Layer { rows, next } = &mut self.layers[layer];
+        for newer in self.view.memtables().take(layer) {
+            for tombstone in read(newer).range_tombstones() {
+                // A malformed row stays, so that the caller reports it.
+                let is_deleted = |row_key: &[u8]| {
+                    key::split_lease(Table::LeaseKeys, row_key)
+                        .is_ok_and(|(_, attached)| tombstone.covers(&key::prefix(attached)))
+                };
+                rows.retain(|(row_key, _)| !is_deleted(row_key));
+                // One lease can have millions of keys in the range, so the next page begins after them.
+                if let Some(row_key) = next.take_if(|row_key| is_deleted(row_key)) {
+                    let (lease, _) = key::split_lease(Table::LeaseKeys, &row_key)?;
+                    *next = match &tombstone.to {
+                        Some(to) => Some(key::lease_key(lease, &key::user_key(to)).into_vec()),
+                        None => lease.checked_add(1).map(|following| key::lease(following).to_vec()),
+                    };
+                }
+            }
+        }
         Ok(())
     }
 }

@@ -13,7 +13,8 @@ use kontiki_checksummed_file::lock::read;
 
 use crate::error::KvError;
 use crate::file::base::Base;
-use crate::memory::memtable::{InFile, SharedMemtable};
+use crate::memory::memtable::{InFile, Lookup, SharedMemtable};
+use crate::memory::range_tombstone::RangeTombstone;
 use crate::read::versions;
 use crate::rows::key;
 use crate::rows::place::ChangePosition;
@@ -39,7 +40,16 @@ impl View {
         std::iter::once(&self.active).chain(&self.frozen)
     }
 
-    /// A row.
+    /// Those range tombstones of the layers in memory for which `is_wanted` is true.
+    pub(crate) fn range_tombstones(&self, is_wanted: impl Fn(&RangeTombstone) -> bool) -> Vec<RangeTombstone> {
+        let mut found = Vec::new();
+        for memtable in self.memtables() {
+            found.extend(read(memtable).range_tombstones().iter().filter(|tombstone| is_wanted(tombstone)).cloned());
+        }
+        found
+    }
+
+    /// A row. This ignores range tombstones, so it must not be used for the table `lease_keys`.
     pub(crate) fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, KvError> {
         for memtable in self.memtables() {
             if let Some(row) = read(memtable).get(table, key) {
@@ -50,7 +60,7 @@ impl View {
     }
 
     /// The newest version of a key at or before a place in history. This may be a deletion. None if there was no
-    /// version yet.
+    /// version yet, or if a range tombstone has deleted the key.
     pub(crate) fn version_at(
         &self,
         prefix: &[u8],
@@ -58,8 +68,10 @@ impl View {
         values: bool,
     ) -> Result<Option<Version>, KvError> {
         for memtable in self.memtables() {
-            if let Some(version) = read(memtable).at(prefix, place) {
-                return versions::open(&self.base, version, values).map(Some);
+            match read(memtable).lookup(prefix, place) {
+                Lookup::Version(version) => return versions::open(&self.base, version, values).map(Some),
+                Lookup::InDeletedRange => return Ok(None),
+                Lookup::Unknown => {}
             }
         }
         if self.base.mark().revision == 1 {
@@ -71,9 +83,13 @@ impl View {
     /// The newest version of a key, if the key exists; and what the state file has of it.
     pub(crate) fn newest(&self, prefix: &[u8], values: bool) -> Result<(Option<Version>, InFile), KvError> {
         for memtable in self.memtables() {
-            if let Some(version) = read(memtable).at(prefix, (i64::MAX, u32::MAX)) {
-                let version = versions::open(&self.base, version, values)?;
-                return Ok(((!version.tombstone).then_some(version), InFile::Unknown));
+            match read(memtable).lookup(prefix, (i64::MAX, u32::MAX)) {
+                Lookup::Version(version) => {
+                    let version = versions::open(&self.base, version, values)?;
+                    return Ok(((!version.tombstone).then_some(version), InFile::Unknown));
+                }
+                Lookup::InDeletedRange => return Ok((None, InFile::Unknown)),
+                Lookup::Unknown => {}
             }
         }
         if self.base.mark().revision == 1 {
@@ -85,8 +101,12 @@ impl View {
     /// The version at exactly this place, unless it was removed after a compaction.
     pub(crate) fn written_at(&self, place: ChangePosition) -> Result<Option<Version>, KvError> {
         for memtable in self.memtables() {
-            if let Some(version) = read(memtable).written_at(place) {
+            let memtable = read(memtable);
+            if let Some(version) = memtable.written_at(place) {
                 return versions::open(&self.base, version, true).map(Some);
+            }
+            if memtable.range_tombstones().iter().any(|range| (range.first..range.end()).contains(&place)) {
+                return Ok(Some(Version::deletion(place)));
             }
         }
         versions::written_at(&self.base, place, true)

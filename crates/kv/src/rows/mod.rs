@@ -3,6 +3,7 @@
 //! This directory must not know where a row is stored, in memory or in the state file.
 
 pub(crate) mod change;
+pub(crate) mod digest;
 pub(crate) mod key;
 pub(crate) mod large_value;
 pub(crate) mod place;

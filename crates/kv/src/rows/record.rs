@@ -46,6 +46,12 @@ pub(crate) enum Content {
 }
 
 impl Version {
+    /// A deletion at a place.
+    pub(crate) fn deletion((main, sub): ChangePosition) -> Version {
+        let value = Bytes::new();
+        Version { main, sub, tombstone: true, create_revision: 0, version: 0, lease: 0, value, value_len: 0 }
+    }
+
     /// The version's place in history.
     pub(crate) fn place(&self) -> ChangePosition {
         (self.main, self.sub)

@@ -1,10 +1,11 @@
 //! Commands need a limited amount of memory, however much they change, and this does not affect what they do.
 
-use kontiki_checksummed_file::lock::read;
+use kontiki_checksummed_file::lock::write;
 
 use super::*;
 use crate::apply::auth::Proposer;
-use crate::apply::digest::Digest;
+use crate::apply::recorder::Recorder;
+use crate::rows::digest::Digest;
 
 /// A machine with this many keys, whose values have this many bytes in total.
 fn filled(keys: usize, bytes: usize) -> Machine {
@@ -116,11 +117,12 @@ fn a_large_deletion_needs_little_memory_and_has_the_same_digest() {
         let events = machine.kv.reader().events(outcome.revision, 1, 1).unwrap().events;
         assert!(events.iter().all(|event| event.prev_kv.is_some()), "history shows all of it");
         let reader = machine.kv.reader();
-        let state = read(&reader.state);
-        let mut whole = Digest::of(digest);
-        let outcome = Outcome { events, ..outcome };
-        whole.add(state.index, state.compacted, &command, &outcome, (outcome.events.len(), &[]), &state.view).unwrap();
-        assert_eq!(state.digest, whole);
+        let mut state = write(&reader.state);
+        let applied = state.digest.replace(Digest::of(digest));
+        let mut all_shown = Recorder::new(true);
+        all_shown.shown = events.len();
+        state.add_to_digest(&command, &Outcome { events, ..outcome }, &all_shown).unwrap();
+        assert_eq!(state.digest, applied);
     }
 }
 

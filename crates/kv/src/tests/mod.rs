@@ -25,6 +25,7 @@ mod model;
 mod owner;
 mod pages;
 mod pending;
+mod range_tombstones;
 mod rules;
 mod shrinking;
 

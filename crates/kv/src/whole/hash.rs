@@ -6,6 +6,7 @@ use kontiki_checksummed_file::lock::read;
 
 use crate::error::{Failure, KvError};
 use crate::memory::memtable::SharedMemtable;
+use crate::read::deleted_keys::DeletedKeys;
 use crate::read::key_scan::KeyScan;
 use crate::read::moment::Moment;
 use crate::read::row_scan::RowScan;
@@ -41,6 +42,7 @@ pub(crate) fn hash_kv(moment: Moment<'_>, revision: i64) -> Result<HashKv, Failu
         }
     }
     moment.view.memtables().try_for_each(|memtable| sum.add_memory(moment.view, memtable))?;
+    sum.add_range_tombstones(moment.view)?;
     sum.add_base(moment.view)?;
     let hash = crc32c::crc32c_append(crc32c::crc32c(&sum.total.to_be_bytes()), &sum.count.to_be_bytes());
     Ok(HashKv { hash, compact_revision: moment.compacted, hash_revision: at })
@@ -94,6 +96,16 @@ impl Sum {
             let Some((main, sub)) = last else { return Ok(()) };
             next = (main, sub + 1);
         }
+    }
+
+    fn add_range_tombstones(&mut self, view: &View) -> Result<(), KvError> {
+        for tombstone in view.range_tombstones(|range| self.above < range.revision() && range.revision() <= self.at) {
+            let mut keys = DeletedKeys::new(view, &tombstone, false);
+            while let Some(deleted) = keys.next()? {
+                self.add(deleted.prefix, &Version::deletion(deleted.place));
+            }
+        }
+        Ok(())
     }
 
     fn add_base(&mut self, view: &View) -> Result<(), KvError> {

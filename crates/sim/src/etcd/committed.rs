@@ -86,7 +86,7 @@ impl Committed {
                 history.reigns.push(reign);
             }
         }
-        let (index, digest) = machine.digest();
+        let index = machine.applied_index();
         if self.reached.insert(member, Index(index)) == Some(Index(index)) {
             return Ok(());
         }
@@ -95,7 +95,7 @@ impl Committed {
             self.times.resize(known, at);
         }
         self.fetch(engine);
-        self.states.applied(at, member, Index(index), digest)
+        machine.known_digest().map_or(Ok(()), |digest| self.states.applied(at, member, Index(index), digest))
     }
 
     /// Records the entries that a member may have applied before its state was found damaged.
@@ -110,7 +110,7 @@ impl Committed {
     /// Copies applied entries from the log of a member, as far as it has them. Entries that are missing there because
     /// of a fault are copied from another member.
     fn fetch(&mut self, engine: &Engine<StoreMachine>) {
-        let applied = engine.machine(GROUP).map_or(0, |machine| machine.digest().0);
+        let applied = engine.machine(GROUP).map_or(0, StoreMachine::applied_index);
         let mut history = self.recorder.history();
         loop {
             let first = history.applied.len() as u64 + 1;

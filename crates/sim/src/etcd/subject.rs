@@ -177,7 +177,7 @@ impl Subject for EtcdSubject {
             self.memory.turned(at, member, &self.settings, &held, &machine.watch_backlog())?;
         }
         self.committed.turned(at, member, engine)?;
-        let applied = engine.machine(GROUP).map(|machine| Index(machine.digest().0));
+        let applied = engine.machine(GROUP).map(|machine| Index(machine.applied_index()));
         match applied.filter(|_| self.committed.is_whole()) {
             Some(index) => self.check_content(at, member, index, false),
             None => Ok(()),
@@ -191,7 +191,7 @@ impl Subject for EtcdSubject {
         for (member, engine) in engines {
             self.committed.turned(at, *member, engine)?;
             if let Some(machine) = engine.machine(GROUP).filter(|_| self.committed.is_whole()) {
-                self.check_content(at, *member, Index(machine.digest().0), true)?;
+                self.check_content(at, *member, Index(machine.applied_index()), true)?;
             }
         }
         if self.committed.is_whole() { self.committed.check_complete(at) } else { Ok(()) }

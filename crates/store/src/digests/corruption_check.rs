@@ -23,9 +23,11 @@ impl CorruptionCheck {
         index.is_multiple_of(GRID)
     }
 
-    /// Records the digest of the current state.
+    /// Records the digest of the current state, unless the digest has to wait for a checkpoint.
     pub fn mark(&mut self, kv: &Kv) {
-        self.mark_digest(kv.digest());
+        if let Some(digest) = kv.known_digest() {
+            self.mark_digest(digest);
+        }
     }
 
     /// Records a result of [`Kv::digest`].

@@ -118,7 +118,7 @@ impl StoreMachine {
     /// Gives the events to the watches. The leases' clock and the counters follow, too.
     fn publish(&mut self, executed: &mut [Executed]) {
         Counters::add(&self.link.counters.proposals_applied, executed.len() as u64);
-        for Executed { member, token, term, command, outcome } in executed {
+        for Executed { member, token, term, command, outcome, unlisted_events } in executed {
             if self.leading && *term == self.term {
                 self.clock.start(); // a lease that is granted now begins now, and not at the election
             }
@@ -126,7 +126,13 @@ impl StoreMachine {
             self.follow_up(command, outcome, own);
             let events = std::mem::take(&mut outcome.events);
             // After a repair, entries are applied again whose events were published before.
-            if outcome.revision > self.published || events.is_empty() && outcome.revision == self.published {
+            if *unlisted_events > 0 {
+                Counters::add(&self.link.counters.events, *unlisted_events);
+                if outcome.revision > self.published {
+                    self.link.hub.publish_without_events(outcome.revision);
+                    self.published = outcome.revision;
+                }
+            } else if outcome.revision > self.published || events.is_empty() && outcome.revision == self.published {
                 self.link.hub.publish(outcome.revision, events);
                 self.published = outcome.revision;
             }

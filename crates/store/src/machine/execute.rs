@@ -11,7 +11,6 @@ use super::{failure, kv_failure};
 use crate::digests::CorruptionCheck;
 use crate::entry::Proposal;
 use crate::link::Link;
-use crate::status::Counters;
 use crate::{bootstrap, fence};
 
 /// A command that was applied.
@@ -22,6 +21,8 @@ pub(super) struct Executed {
     pub term: u64,
     pub command: Command,
     pub outcome: Outcome,
+    /// The number of events that the outcome lacks.
+    pub unlisted_events: u64,
 }
 
 /// The result of applying entries.
@@ -58,6 +59,8 @@ impl Executor<'_> {
         let mut batch = kv.batch();
         batch.show_previous(self.link.hub.shows_previous());
         batch.limit_events(self.link.hub.events_needed());
+        // Watches read such a revision from the history anyway, so they need none of its events.
+        batch.use_range_tombstones(self.link.hub.events_needed());
         let mut since = self.clock.now();
         for Committed { index, term, command, configuration } in entries {
             let Some(command) = command else {
@@ -100,14 +103,14 @@ impl Executor<'_> {
                     break;
                 }
             };
-            Counters::add(&self.link.counters.events, batch.take_unlisted_events());
+            let unlisted_events = batch.take_unlisted_events();
             let now = self.clock.now();
             self.link.slow.applied(now.saturating_sub(since), &command, &outcome);
             since = now;
-            done.executed.push(Executed { member, token, term: term.0, command, outcome });
+            done.executed.push(Executed { member, token, term: term.0, command, outcome, unlisted_events });
             if CorruptionCheck::marks_behind(index.0) {
                 drop(batch);
-                done.digests.push(kv.digest());
+                done.digests.extend(kv.known_digest());
                 batch = kv.batch();
             }
         }

@@ -11,6 +11,7 @@ use super::*;
 use crate::entry::encode_entry;
 use crate::watch::{Hub, OnError, WatchBounds, WatchCreate, WatchKind, WatchResponse};
 
+mod large_deletions;
 mod sides;
 
 const TICK: Duration = Duration::from_millis(10);

@@ -167,6 +167,16 @@ impl Hub {
         }
     }
 
+    /// As [`Hub::publish`], for a revision with too many events. Watches read it from the storage.
+    pub fn publish_without_events(&self, revision: i64) {
+        let mut inbound = self.inbound();
+        inbound.published = revision;
+        if inbound.overflowed.is_none() && self.is_watched() {
+            inbound.overflowed = Some(inbound.revisions.front().map_or(revision, |(first, _)| *first));
+            inbound.revisions.clear();
+        }
+    }
+
     /// True if events should contain the previous value. Otherwise a new watch reads it from the storage.
     pub fn shows_previous(&self) -> bool {
         self.showing_previous.load(Ordering::SeqCst) > 0

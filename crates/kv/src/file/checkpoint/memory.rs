@@ -8,6 +8,7 @@ use std::ops::Bound;
 
 use redb::{AccessGuard, Durability, ReadableTableMetadata, WriteTransaction};
 
+use super::deletions::DeletionWriter;
 use crate::error::{KvError, storage};
 use crate::file::base::{File, RowCursor, RowTable, open_table};
 use crate::file::heads::HeadTables;
@@ -17,6 +18,8 @@ use crate::file::pending;
 use crate::file::segments::SegmentChanges;
 use crate::file::values::ValueWriter;
 use crate::memory::memtable::{InFile, ListedVersion, Memtable};
+use crate::memory::range_tombstone::RangeTombstone;
+use crate::rows::digest::Digest;
 use crate::rows::large_value::SMALL_BYTES_MAX;
 use crate::rows::place::{ChangePosition, Links};
 use crate::rows::record::Head;
@@ -27,7 +30,9 @@ use crate::table::Table;
 /// About how many bytes of redb's pages one part of a checkpoint changes. redb's cache holds twice as much.
 const PART_BYTES: u64 = if cfg!(test) { 20_000 } else { 12 << 20 };
 /// The size of a page of redb.
-const PAGE_BYTES: u64 = 4_096;
+pub(super) const PAGE_BYTES: u64 = 4_096;
+/// Of a layer with range tombstones, at most this many versions are copied and written at a time.
+const EXCERPT_VERSIONS: usize = if cfg!(test) { 20 } else { 65_536 };
 /// In a store with at most this many keys, heads also have small values, so that ranges of the latest revision find
 /// them there. Most pages of heads are written by each checkpoint anyway. In a larger store, a changed value would
 /// mostly cause its neighbours' values to be written again.
@@ -45,25 +50,35 @@ pub(super) struct MemoryWriter<'m> {
 
 impl<'m> MemoryWriter<'m> {
     pub(super) fn new(file: &'m File, memtable: &'m Memtable, pace: Pace<'m>) -> MemoryWriter<'m> {
-        let first = vec![Links::default(); memtable.keys()];
-        MemoryWriter { file, memtable, pace, first, written: Written::default() }
+        MemoryWriter { file, memtable, pace, first: Vec::new(), written: Written::default() }
     }
 
-    /// Writes everything. Returns the transaction of the last part, and whether heads are pending after it.
+    /// Writes everything. Returns the transaction of the last part, and whether heads are pending after it. If the
+    /// layer has range tombstones, this advances `digest` from the previous checkpoint to the end of the layer.
     pub(super) fn write(
         &mut self,
         had_pending: bool,
         in_log: &InLog,
         segments: &mut SegmentChanges,
+        digest: &mut u64,
     ) -> Result<(WriteTransaction, bool), KvError> {
         let mut transaction = self.file.begin()?;
         let pending::Plan { gathers, limit } = plan(&transaction, self.memtable)?;
         let mut has_pending = had_pending || gathers;
-        transaction = self.write_heads(transaction, has_pending, gathers)?;
+        let is_staged = !self.memtable.range_tombstones().is_empty();
+        if is_staged {
+            end_part(transaction)?;
+            *digest = self.write_in_stages(has_pending, gathers, in_log, segments, Digest::of(*digest))?.value();
+            transaction = self.file.begin()?;
+        } else {
+            transaction = self.write_heads(self.memtable, transaction, has_pending, gathers)?;
+        }
         if has_pending {
             (transaction, has_pending) = self.move_heads(transaction, limit)?;
         }
-        transaction = self.write_versions(transaction, in_log, segments)?;
+        if !is_staged {
+            transaction = self.write_versions(self.memtable, transaction, in_log, segments)?;
+        }
         self.write_rows(&transaction)?;
         Ok((transaction, has_pending))
     }
@@ -73,27 +88,79 @@ impl<'m> MemoryWriter<'m> {
         self.written
     }
 
+    /// Writes the versions and the range tombstones in the order of history, as if a checkpoint had been made before and
+    /// after each tombstone. Commits all of its parts. Returns the digest after the layer.
+    fn write_in_stages(
+        &mut self,
+        has_pending: bool,
+        gathers: bool,
+        in_log: &InLog,
+        segments: &mut SegmentChanges,
+        digest_before: Digest,
+    ) -> Result<Digest, KvError> {
+        let memtable = self.memtable;
+        let mut write_excerpts = |writer: &mut Self, versions: &[ListedVersion]| -> Result<(), KvError> {
+            for some in versions.chunks(EXCERPT_VERSIONS) {
+                let excerpt = memtable.excerpt(some);
+                let transaction = writer.write_heads(&excerpt, writer.file.begin()?, has_pending, gathers)?;
+                end_part(writer.write_versions(&excerpt, transaction, in_log, segments)?)?;
+            }
+            Ok(())
+        };
+        let mut rest = memtable.versions();
+        let digest = memtable.digest_backlog.replay(digest_before, |digest, tombstone| {
+            let (before, after) = rest.split_at(rest.partition_point(|version| version.stored.place < tombstone.first));
+            rest = after;
+            write_excerpts(self, before)?;
+            self.write_deletions(tombstone, has_pending, digest)
+        })?;
+        write_excerpts(self, rest)?;
+        Ok(digest)
+    }
+
+    fn write_deletions(
+        &mut self,
+        tombstone: &RangeTombstone,
+        has_pending: bool,
+        digest: &mut Digest,
+    ) -> Result<(), KvError> {
+        let mut deletions = DeletionWriter::new(tombstone, digest, &mut self.written);
+        let mut transaction = self.file.begin()?;
+        let mut changed = 0;
+        while let Some(bytes) = deletions.write_portion(&transaction, has_pending, &mut self.pace)? {
+            changed += bytes;
+            if changed >= PART_BYTES {
+                transaction = commit_part(self.file, transaction)?;
+                changed = 0;
+            }
+        }
+        end_part(transaction)
+    }
+
     fn write_heads(
         &mut self,
+        layer: &Memtable,
         mut transaction: WriteTransaction,
         has_pending: bool,
         gathers: bool,
     ) -> Result<WriteTransaction, KvError> {
-        let mut newest = self.memtable.newest_of_each().peekable();
+        self.first = vec![Links::default(); layer.keys()];
+        let mut newest = layer.newest_of_each().peekable();
         while newest.peek().is_some() {
             let heads = HeadTables::open(&transaction, has_pending, gathers)?;
-            self.write_some_heads(heads, gathers, &mut newest)?;
+            self.write_some_heads(layer, heads, gathers, &mut newest)?;
             transaction = commit_part(self.file, transaction)?;
         }
         Ok(transaction)
     }
 
     /// Writes one part of the heads.
-    fn write_some_heads(
+    fn write_some_heads<'l>(
         &mut self,
+        layer: &Memtable,
         mut heads: HeadTables<'_>,
         gathers: bool,
-        newest: &mut impl Iterator<Item = (u32, &'m [u8], &'m StoredVersion)>,
+        newest: &mut impl Iterator<Item = (u32, &'l [u8], &'l StoredVersion)>,
     ) -> Result<(), KvError> {
         let keys = heads.len()?.max(1);
         let is_small = !gathers && keys <= SMALL_STORE_KEYS;
@@ -105,12 +172,12 @@ impl<'m> MemoryWriter<'m> {
             && let Some((chain, prefix, version)) = newest.next()
         {
             let (metadata, value) = version.parts()?.expect("values are moved on their way to the file");
-            let in_file = match self.memtable.in_file(chain) {
+            let in_file = match layer.in_file(chain) {
                 InFile::Known(tip, bytes) => Some((tip, bytes as usize)),
                 InFile::Absent => None,
                 InFile::Unknown => heads.find(prefix)?,
             };
-            let (first, tip) = self.memtable.tip(chain, in_file.map(|(tip, _)| tip));
+            let (first, tip) = layer.tip(chain, in_file.map(|(tip, _)| tip));
             self.first[chain as usize] = first;
             head.clear();
             Head::put(&mut head, tip, metadata, value, is_small && value.len() <= SMALL_BYTES_MAX);
@@ -138,13 +205,14 @@ impl<'m> MemoryWriter<'m> {
 
     fn write_versions(
         &mut self,
+        layer: &Memtable,
         mut transaction: WriteTransaction,
         in_log: &InLog,
         segments: &mut SegmentChanges,
     ) -> Result<WriteTransaction, KvError> {
-        let mut versions = self.memtable.versions().iter().peekable();
+        let mut versions = layer.versions().iter().peekable();
         while versions.peek().is_some() {
-            self.write_some_versions(&transaction, &mut versions, in_log, segments)?;
+            self.write_some_versions(layer, &transaction, &mut versions, in_log, segments)?;
             if versions.peek().is_some() {
                 transaction = commit_part(self.file, transaction)?;
             }
@@ -153,10 +221,11 @@ impl<'m> MemoryWriter<'m> {
     }
 
     /// Writes one part of the versions, in the order of history.
-    fn write_some_versions(
+    fn write_some_versions<'l>(
         &mut self,
+        layer: &Memtable,
         transaction: &WriteTransaction,
-        versions: &mut impl Iterator<Item = &'m ListedVersion>,
+        versions: &mut impl Iterator<Item = &'l ListedVersion>,
         in_log: &InLog,
         segments: &mut SegmentChanges,
     ) -> Result<(), KvError> {
@@ -169,10 +238,10 @@ impl<'m> MemoryWriter<'m> {
             && let Some(version) = versions.next()
         {
             key.clear();
-            key::put_user_key(&mut key, self.memtable.prefix(version));
+            key::put_user_key(&mut key, layer.prefix(version));
             row.clear();
             let (place, first) = (version.stored.place, self.first[version.chain as usize]);
-            change::put_links(&mut row, place, self.memtable.links(version, first), &key);
+            change::put_links(&mut row, place, layer.links(version, first), &key);
             values.append_version(&version.stored, &mut row)?;
             self.written.append(&mut end, &key::revision(place.0, place.1), &row)?;
             appended += row.len() as u64;
@@ -206,10 +275,14 @@ fn plan(transaction: &WriteTransaction, memtable: &Memtable) -> Result<pending::
 }
 
 /// Commits a part of a checkpoint, which becomes durable with the last one, and begins the next part.
-pub(super) fn commit_part(file: &File, mut part: WriteTransaction) -> Result<WriteTransaction, KvError> {
-    part.set_durability(Durability::None).expect("no savepoint is made, and one process has the file");
-    part.commit().map_err(storage("committing part of a checkpoint to"))?;
+pub(super) fn commit_part(file: &File, part: WriteTransaction) -> Result<WriteTransaction, KvError> {
+    end_part(part)?;
     file.begin()
+}
+
+fn end_part(mut part: WriteTransaction) -> Result<(), KvError> {
+    part.set_durability(Durability::None).expect("no savepoint is made, and one process has the file");
+    part.commit().map_err(storage("committing part of a checkpoint to"))
 }
 
 /// What was written.
@@ -240,7 +313,7 @@ impl Written {
     }
 
     /// Writes a row, or removes it.
-    fn replace(&mut self, table: &mut RowTable<'_>, key: &[u8], row: Option<&[u8]>) -> Result<(), KvError> {
+    pub(super) fn replace(&mut self, table: &mut RowTable<'_>, key: &[u8], row: Option<&[u8]>) -> Result<(), KvError> {
         let replaced = match row {
             Some(row) => table.insert(key, row),
             None => table.remove(key),
@@ -252,14 +325,14 @@ impl Written {
     }
 
     /// Writes a new row after the last one.
-    fn append(&mut self, cursor: &mut RowCursor<'_>, key: &[u8], row: &[u8]) -> Result<(), KvError> {
+    pub(super) fn append(&mut self, cursor: &mut RowCursor<'_>, key: &[u8], row: &[u8]) -> Result<(), KvError> {
         cursor.insert_before(key, row).map_err(storage("writing to"))?;
         self.note(key.len() + row.len(), 0);
         Ok(())
     }
 
     /// Counts a row that was written or removed. `replaced` is the length of the row that was there before.
-    fn note(&mut self, bytes: usize, replaced: usize) {
+    pub(super) fn note(&mut self, bytes: usize, replaced: usize) {
         self.rows += 1;
         self.bytes += bytes as i64 - replaced as i64;
     }
