@@ -17,6 +17,11 @@ use rustix::io::Errno;
 const BLOCK: usize = 4_096;
 /// Space is filled with zeros this far ahead.
 const AHEAD: u64 = 256 << 10;
+/// Nothing is filled with zeros while appends are this long on average. The zeros double the bytes that reach the disk,
+/// but what they save is the same for each sync, however many entries share it.
+const UNFILLED_BYTES_MIN: usize = 10 << 10;
+/// The average covers about this many appends.
+const AVERAGED: usize = 16;
 /// Longer appends go through the page cache, which costs them no more and lets them be read from there.
 const BYTES_MAX: usize = 64 << 10;
 /// After a longer append, this many short ones must follow before direct writes start again: each switch has to read
@@ -34,6 +39,8 @@ pub struct Direct {
     written: u64,
     /// Number of appends since the last one that was too long.
     small: u32,
+    /// Moving average of the length of direct appends.
+    average_bytes: usize,
     /// End of the last append, and the bytes before it in the same block. `None` if the file may have been written in
     /// another way since.
     last: Option<(u64, Vec<u8>)>,
@@ -47,7 +54,7 @@ impl Direct {
         let path = format!("/proc/self/fd/{}", file.as_raw_fd());
         let blocks = OpenOptions::new().write(true).custom_flags(flags).open(path).ok()?;
         let len = file.metadata().ok()?.len();
-        Some(Direct { blocks, len, written: 0, small: SMALL_IN_A_ROW, last: None })
+        Some(Direct { blocks, len, written: 0, small: SMALL_IN_A_ROW, average_bytes: 0, last: None })
     }
 
     /// Must be called after a write that did not go through [`Direct::append`].
@@ -64,7 +71,8 @@ impl Direct {
         if self.small < SMALL_IN_A_ROW || behind > self.len {
             return Ok(false);
         }
-        if behind > self.written {
+        self.average_bytes = (self.average_bytes * (AVERAGED - 1) + bytes.len()) / AVERAGED;
+        if behind > self.written && self.average_bytes < UNFILLED_BYTES_MIN {
             // Reserved space counts as a hole, unless it was read and is in the page cache.
             let _ = fadvise(file, first, None, Advice::DontNeed);
             self.written = seek(&self.blocks, SeekFrom::Hole(first)).unwrap_or(self.len);
@@ -178,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn space_is_written_some_way_ahead() {
+    fn space_is_written_some_way_ahead_of_short_appends() {
         let temporary = tempfile::tempdir().unwrap();
         file(temporary.path());
         let file = File::options().read(true).write(true).open(temporary.path().join("log")).unwrap();
@@ -195,5 +203,19 @@ mod tests {
         assert!(direct.append(&file, &[8; 9_000], 150).unwrap());
         assert_eq!(direct.written, written, "once for many");
         assert_eq!(direct.last.as_ref().unwrap().1.len(), 9_150 % BLOCK);
+
+        let mut end = 9_150;
+        let mut filled_after = |bytes: &[u8]| {
+            for _ in 0..2 * AVERAGED {
+                assert!(direct.append(&file, bytes, end).unwrap());
+                end += bytes.len() as u64;
+            }
+            direct.written.saturating_sub(end)
+        };
+        assert_eq!(filled_after(&vec![9; 3 * UNFILLED_BYTES_MIN]), 0);
+        assert!(filled_after(&[9; 1_000]) > AHEAD / 2);
+        let mut appended = vec![0; end as usize - 9_150];
+        file.read_exact_at(&mut appended, 9_150).unwrap();
+        assert!(appended.iter().all(|byte| *byte == 9));
     }
 }
