@@ -82,6 +82,8 @@ pub struct Engine<S: StateMachine> {
     /// The touched groups that have queued inputs.
     queued: Vec<GroupSlot>,
     workers: Workers,
+    /// When the groups were last divided among workers.
+    divided: Option<Duration>,
     /// Events that the last turn has left.
     backlog: VecDeque<Event<S>>,
     /// Groups that keep the oldest segment of the log, and the tick at which they were found.
@@ -141,6 +143,7 @@ impl<S: StateMachine> Engine<S> {
             touched: Vec::new(),
             queued: Vec::new(),
             workers: Workers::default(),
+            divided: None,
             backlog: VecDeque::new(),
             pinning: VecDeque::new(),
             pinned_segments_max: PINNED_SEGMENTS_MAX,
@@ -264,25 +267,7 @@ impl<S: StateMachine> Engine<S> {
         }
         self.dispatch(outbox);
         for place in &touched {
-            let has_more = match self.groups.at(*place).and_then(|slot| slot.served.take()) {
-                Some(served) => served.has_more,
-                None => self.call_at(*place, Group::apply)? == Some(true),
-            };
-            if has_more {
-                self.touch(*place);
-            }
-            let Some(slot) = self.groups.at(*place) else { continue };
-            if let Some(file) = &mut self.lineages.commits {
-                slot.group.note_applied(file);
-            }
-            let (id, children) = (slot.group.id(), slot.group.machine_mut().split_off());
-            children.into_iter().try_for_each(|child| self.create(child, Some(id)))?;
-            let Some(slot) = self.groups.at(*place) else { continue };
-            if let Some(job) = slot.group.begin_checkpoint(&mut self.shared) {
-                outbox.checkpoint(id, job);
-            }
-            self.release_parent_if_safe(id);
-            self.settle(*place);
+            self.finish_group(*place, outbox)?;
         }
         if let Some(quiescence) = &mut self.quiescence {
             quiescence.send_news(&mut self.shared);
@@ -294,6 +279,35 @@ impl<S: StateMachine> Engine<S> {
             outbox.note_commits(job);
         }
         Ok(!self.touched.is_empty() || !self.backlog.is_empty())
+    }
+
+    /// Applies a group's entries unless it has been served already, and handles the consequences.
+    fn finish_group(&mut self, place: GroupSlot, outbox: &mut dyn Outbox<S>) -> Result<(), EngineError> {
+        let served = match self.groups.at(place).and_then(|slot| slot.served.take()) {
+            None => self.call_slot(place, Slot::apply)?,
+            served => served,
+        };
+        let Some(served) = served else { return Ok(()) };
+        if served.has_more {
+            self.touch(place);
+        }
+        let Some(slot) = self.groups.at(place) else { return Ok(()) };
+        let id = slot.id;
+        if let (Some(file), Some(applied)) = (&mut self.lineages.commits, served.applied) {
+            file.note(id, applied);
+        }
+        // The children come first, because they keep their parent from making a checkpoint.
+        for child in slot.group.machine_mut().split_off() {
+            self.create(child, Some(id))?;
+        }
+        if served.is_checkpoint_due
+            && let Some(job) = self.groups.at(place).and_then(|slot| slot.group.begin_checkpoint(&mut self.shared))
+        {
+            outbox.checkpoint(id, job);
+        }
+        self.release_parent_if_safe(id);
+        self.settle(place, served.activity);
+        Ok(())
     }
 
     /// Hands out the next write of the log, and the frames collected so far.
@@ -540,7 +554,7 @@ impl<S: StateMachine> Engine<S> {
     ) -> Result<Option<T>, EngineError> {
         let Some(slot) = self.groups.at(place) else { return Ok(None) };
         slot.served = None;
-        let caught_up = if self.quiescence.is_some() { slot.catch_up(&mut self.shared, self.ticks) } else { Ok(()) };
+        let caught_up = slot.catch_up(&mut self.shared, self.ticks);
         match caught_up.and_then(|()| call(slot, &mut self.shared)) {
             Ok(done) => Ok(Some(done)),
             Err(error) => {

@@ -72,6 +72,14 @@ impl Binders {
         is_due
     }
 
+    /// Takes over the questions that a worker has noted in its copy. Workers receive no answers.
+    pub fn merge(&mut self, copy: Binders) {
+        for (id, asked) in copy.0 {
+            let known = self.0.entry(id).or_insert(asked);
+            *known = asked.max(*known);
+        }
+    }
+
     pub fn insert(&mut self, id: NodeId) {
         self.0.insert(id, None);
     }

@@ -72,8 +72,8 @@ impl Configurations {
 }
 
 impl TurnContext {
-    /// A worker's context. Only its writes and its frames are merged back. The other fields change with ticks, snapshot
-    /// transfers and a full disk, which workers do not handle.
+    /// A worker's context. Its writes, frames, `stall` and `binders` are merged back. The other fields change with
+    /// snapshot transfers and a full disk, which workers do not handle.
     pub fn for_worker(&self, log: Arc<Log>) -> TurnContext {
         TurnContext {
             log: LogAccess::Shared { log, writes: Vec::new() },

@@ -7,7 +7,7 @@ use kontiki_world::Random;
 use self::pool::Pool;
 
 /// A worker gets at least this many inputs and entries. With fewer, waking it would cost more than it saves.
-const WORK_MIN: usize = 32;
+const WORK_MIN: usize = 16;
 /// More workers would mostly wait for the serial part of the turn.
 const DEFAULT_COUNT_MAX: usize = 16;
 

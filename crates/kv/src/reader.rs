@@ -284,6 +284,13 @@ impl Reader {
         state::alarms(&self.pin().view)
     }
 
+    /// True if any member has raised this alarm. Unlike [`Reader::alarms`], this never reads the file.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_alarm(&self, alarm: Alarm) -> bool {
+        read(&self.state).alarms.iter().any(|(raised, _)| *raised == alarm)
+    }
+
     /// A checksum of everything that can be read up to a revision; zero means the latest one. Reads all keys.
     ///
     /// # Errors

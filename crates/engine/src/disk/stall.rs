@@ -69,6 +69,11 @@ impl Stall {
         self.overtaken = self.overtaken.or(self.since.and(Some(now)));
     }
 
+    /// Takes over what a worker has noted in its copy.
+    pub fn merge(&mut self, copy: &Stall) {
+        self.overtaken = self.overtaken.or(copy.overtaken);
+    }
+
     /// The input for all groups that this member leads, if it is time for one. Each input is returned once per write.
     pub fn pass_time(&mut self, now: Duration, election_timeout: Duration) -> Option<Input> {
         let (under_way, half) = (now.saturating_sub(self.since?), election_timeout / 2);

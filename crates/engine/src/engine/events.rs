@@ -162,9 +162,8 @@ impl<S: StateMachine> Engine<S> {
     /// Queues an input for a replica that has a core. For any other replica, handles it at once.
     fn queue(&mut self, id: GroupId, input: GroupInput) -> Result<(), EngineError> {
         let Some(place) = self.groups.place(id) else { return self.deliver(id, input) };
-        // The ticks that the group has missed come first. They may find corruption.
-        self.with_place(place, |_, _| Ok(()))?;
-        let Some(slot) = self.groups.unpacked(place) else { return self.deliver(id, input) };
+        self.touch(place);
+        let slot = self.groups.at(place).expect("it has a place");
         if slot.inputs.is_empty() {
             self.queued.push(place);
         }

@@ -4,11 +4,11 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use kontiki_raft::{Configuration, GroupId, Node};
+use kontiki_raft::{Configuration, GroupId, LogPosition, Node};
 
 use crate::engine::inputs::GroupInput;
 use crate::error::EngineError;
-use crate::group::{Group, Packed};
+use crate::group::{Activity, Group, Packed};
 use crate::held::Held;
 use crate::machine::StateMachine;
 use crate::quiescence::{Rest, Round};
@@ -19,29 +19,44 @@ use crate::table::{GroupSlot, Table};
 /// Limit for the groups that are packed in a tick, so that it does not take long.
 const PACKED_MAX: usize = 4_000;
 
-/// A group and what the engine notes about it.
+/// A group and what the engine notes about it. In a routine turn, only a worker looks into the group. The fields that the
+/// serial part of the turn uses are kept together, so that they take few cache misses.
+#[repr(C)]
 pub(crate) struct Slot<S: StateMachine> {
-    pub group: Group<S>,
+    pub id: GroupId,
     /// True if the group is in the list of those that this turn has to serve.
     pub touched: bool,
     /// True if it is in the list of those that may be packed.
     idle: bool,
-    pub rest: Rest,
-    /// The inputs and proposals that this turn has not passed to the group yet. Both are empty between turns.
+    /// About how many entries were not applied when the group was last served.
+    pub unapplied: u8,
+    /// The ticks, inputs and proposals that this turn has not passed to the group yet. There are none between turns.
+    pub due_ticks: u32,
     pub inputs: VecDeque<GroupInput>,
     pub proposals: Proposals,
     /// Set if this turn has flushed the group and applied its entries, and nothing has happened in it since.
     pub served: Option<Served>,
+    pub rest: Rest,
+    pub group: Group<S>,
 }
 
+/// What the end of a turn needs to know about a group.
+#[derive(Clone, Copy)]
 pub(crate) struct Served {
     /// The result of [`Group::apply`].
     pub has_more: bool,
+    /// The position for the commits file.
+    pub applied: Option<LogPosition>,
+    pub is_checkpoint_due: bool,
+    pub activity: Option<Activity>,
 }
 
 impl<S: StateMachine> Slot<S> {
     fn new(group: Group<S>) -> Box<Slot<S>> {
         Box::new(Slot {
+            id: group.id(),
+            unapplied: 0,
+            due_ticks: 0,
             group,
             touched: false,
             idle: false,
@@ -52,9 +67,21 @@ impl<S: StateMachine> Slot<S> {
         })
     }
 
+    /// Applies committed entries. The group must have been flushed.
+    pub fn apply(&mut self, shared: &mut TurnContext) -> Result<Served, EngineError> {
+        let has_more = self.group.apply(shared)?;
+        let is_checkpoint_due = self.group.is_checkpoint_due(shared);
+        // Beginning a checkpoint can change whether the state machine needs ticks.
+        let activity = if is_checkpoint_due { None } else { self.group.steady_activity(shared) };
+        Ok(Served { has_more, applied: self.group.guarded_position(), is_checkpoint_due, activity })
+    }
+
     /// While many groups are awake, they do not get every tick. A lease would then last too long, so a group that has one
     /// gets all ticks up to the present one before anything else happens in it. Such a group never quiesces.
     pub fn catch_up(&mut self, shared: &mut TurnContext, tick: u32) -> Result<(), EngineError> {
+        if !shared.quiescence_enabled {
+            return Ok(());
+        }
         if self.group.members().lease.is_none() {
             self.rest.ticked = tick;
             return Ok(());
@@ -129,8 +156,8 @@ impl<S: StateMachine> Groups<S> {
     }
 
     /// Takes a group out for a worker.
-    pub fn lend(&mut self, place: GroupSlot) -> Box<Slot<S>> {
-        self.table.lend(place).expect("a group is lent to one worker").unpack()
+    pub fn lend(&mut self, place: GroupSlot) -> Option<Box<Slot<S>>> {
+        self.table.lend(place).map(Form::unpack)
     }
 
     pub fn put_back(&mut self, place: GroupSlot, slot: Box<Slot<S>>) {

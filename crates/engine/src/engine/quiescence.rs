@@ -8,7 +8,7 @@ use kontiki_raft::{GroupId, Input, NodeId, RoleKind};
 use crate::engine::Engine;
 use crate::engine::groups::Slot;
 use crate::error::EngineError;
-use crate::group::{Group, Packed};
+use crate::group::{Activity, Group, Packed};
 use crate::machine::StateMachine;
 use crate::quiescence::{Change, FEW_GROUPS, Quiescence, Reign};
 use crate::shared::TurnContext;
@@ -79,7 +79,9 @@ impl<S: StateMachine> Engine<S> {
 
     /// Visits a group that is awake: the group quiesces if it can, and otherwise receives its tick.
     fn visit(&mut self, place: GroupSlot) -> Result<(), EngineError> {
-        let (Some(quiescence), Some(Slot { group, rest, .. })) = (&mut self.quiescence, self.groups.at(place)) else {
+        let (Some(quiescence), Some(Slot { group, rest, due_ticks, .. })) =
+            (&mut self.quiescence, self.groups.at(place))
+        else {
             return Ok(());
         };
         if group.node().role() != RoleKind::Leader {
@@ -92,6 +94,12 @@ impl<S: StateMachine> Engine<S> {
         let greeting = rest.greets.take().map(Input::Suspect);
         let hand_over = || rest.hand_to.take_if(|to| group.keeps_up(*to)).map(|to| Input::TransferLeadership(Some(to)));
         let input = greeting.or_else(hand_over);
+        if input.is_none() && self.workers.count() > 1 && group.can_tick_on_worker() {
+            *due_ticks += 1;
+            self.touch(place);
+            self.groups.round.wake(place, false);
+            return Ok(());
+        }
         if input.is_none() && (self.rest_if_possible(place) || self.quiesces_until_election(place)) {
             return Ok(());
         }
@@ -118,15 +126,25 @@ impl<S: StateMachine> Engine<S> {
     }
 
     /// Ends a turn for a group in which something has happened.
-    pub(super) fn settle(&mut self, place: GroupSlot) {
-        if self.quiescence.is_none() || self.rest_if_possible(place) {
-            return;
+    pub(super) fn settle(&mut self, place: GroupSlot, activity: Option<Activity>) {
+        let (Some(_), Some(Slot { rest, .. })) = (&self.quiescence, self.groups.at(place)) else { return };
+        match activity.filter(|_| rest.greets.is_none() && rest.hand_to.is_none()) {
+            Some(Activity::Idle) => {
+                rest.campaigned = None;
+                self.groups.round.rest(place);
+                self.groups.pack_later(place);
+            }
+            Some(Activity::Serving) => {
+                self.groups.round.wake_for_request(place, self.shared.raft.heartbeat_interval_ticks)
+            }
+            Some(Activity::Ticking) => self.groups.round.wake(place, false),
+            None => {
+                if !self.rest_if_possible(place) {
+                    self.await_election_if(place, |group| group.seeks_leader() && group.knows_no_candidate());
+                    self.wake(place);
+                }
+            }
         }
-        if self.groups.unpacked(place).is_some_and(|slot| slot.group.only_serves_requests()) {
-            return self.groups.round.wake_for_request(place, self.shared.raft.heartbeat_interval_ticks);
-        }
-        self.await_election_if(place, |group| group.seeks_leader() && group.knows_no_candidate());
-        self.wake(place);
     }
 
     /// While many groups are awake or starting, their elections wait in a queue.

@@ -1,6 +1,6 @@
 //! Serves the groups that have queued inputs, on several workers if there is enough work (decision 51).
 //!
-//! A worker gets whole groups, and does the routine work: Raft messages, proposals, reads and applying entries. It stops
+//! A worker gets whole groups, and does the routine work: messages, ticks, proposals, reads and applying entries. It stops
 //! serving a group at anything that needs the rest of the engine, such as a snapshot, an unknown lineage or corruption.
 //! The turn then continues with that group itself. Results are merged in a fixed order, so the messages and the log do
 //! not depend on which worker was faster.
@@ -12,10 +12,12 @@ use kontiki_log::Write;
 use kontiki_raft::NodeId;
 use kontiki_transport::Frame;
 
+use crate::disk::stall::Stall;
 use crate::engine::Engine;
-use crate::engine::groups::{Served, Slot};
+use crate::engine::groups::Slot;
 use crate::engine::lineages::Admission;
 use crate::error::EngineError;
+use crate::forwarded::Binders;
 use crate::machine::StateMachine;
 use crate::shared::TurnContext;
 use crate::table::GroupSlot;
@@ -24,6 +26,8 @@ use crate::workers::{Job, Workers};
 /// This many groups no longer fit in the CPU's cache, so a turn does all of a group's work in one visit. With fewer, it
 /// is better to send their messages before applying entries.
 const CACHED_GROUPS_MAX: usize = 128;
+/// The backlog of a replica that is catching up says little about the work of the next turn.
+const UNAPPLIED_MAX: u64 = 64;
 
 /// How far a group is served. Each step includes the earlier ones.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -47,11 +51,23 @@ struct Report<S: StateMachine> {
     interrupted: Vec<(GroupSlot, Option<EngineError>)>,
     writes: Vec<Write>,
     outgoing: BTreeMap<NodeId, Vec<Frame>>,
+    stall: Stall,
+    binders: Binders,
 }
 
 impl<S: StateMachine> Slot<S> {
     /// Returns false if it has stopped at an input that needs the rest of the engine.
-    fn serve(&mut self, shared: &mut TurnContext, admission: Admission, depth: Depth) -> Result<bool, EngineError> {
+    fn serve(
+        &mut self,
+        shared: &mut TurnContext,
+        admission: Admission,
+        tick: u32,
+        depth: Depth,
+    ) -> Result<bool, EngineError> {
+        self.catch_up(shared, tick)?;
+        for _ in 0..std::mem::take(&mut self.due_ticks) {
+            self.group.tick(shared)?;
+        }
         while let Some(input) = self.inputs.front() {
             if !admission.is_routine(&self.group, shared, input) {
                 return Ok(false);
@@ -66,33 +82,43 @@ impl<S: StateMachine> Slot<S> {
         }
         if depth >= Depth::Apply {
             self.group.flush(shared)?;
-            self.served = Some(Served { has_more: self.group.apply(shared)? });
+            self.served = Some(self.apply(shared)?);
         }
+        let node = self.group.node();
+        self.unapplied = node.last_index().0.saturating_sub(node.applied().0).min(UNAPPLIED_MAX) as u8;
         Ok(true)
     }
 
     /// An estimate of the work, in inputs and entries.
     fn work(&self) -> usize {
-        /// The backlog of a replica that is catching up says little about this turn.
-        const ENTRIES_MAX: u64 = 64;
-        let node = self.group.node();
-        let unapplied = node.last_index().0.saturating_sub(node.applied().0).min(ENTRIES_MAX);
-        1 + self.inputs.len() + self.proposals.payloads().len() + unapplied as usize
+        1 + self.inputs.len() + self.proposals.payloads().len() + usize::from(self.unapplied)
     }
 }
 
 /// The work of one worker. `benches/serial.py` finds it by its name.
 #[inline(never)]
-fn serve_loans<S: StateMachine>(mut shared: TurnContext, mut loans: Vec<Loan<S>>, depth: Depth) -> Report<S> {
+fn serve_loans<S: StateMachine>(
+    mut shared: TurnContext,
+    mut loans: Vec<Loan<S>>,
+    tick: u32,
+    depth: Depth,
+) -> Report<S> {
     let mut interrupted = Vec::new();
     for loan in &mut loans {
-        match loan.slot.serve(&mut shared, loan.admission, depth) {
+        match loan.slot.serve(&mut shared, loan.admission, tick, depth) {
             Ok(true) => {}
             result => interrupted.push((loan.place, result.err())),
         }
     }
     assert!(shared.parts.is_empty(), "workers transfer no snapshots");
-    Report { loans, interrupted, writes: shared.log.into_writes(), outgoing: shared.outgoing }
+    Report {
+        loans,
+        interrupted,
+        writes: shared.log.into_writes(),
+        outgoing: shared.outgoing,
+        stall: shared.stall,
+        binders: shared.binders,
+    }
 }
 
 impl<S: StateMachine> Engine<S> {
@@ -107,6 +133,11 @@ impl<S: StateMachine> Engine<S> {
 
     pub(crate) fn workers(&self) -> &Workers {
         &self.workers
+    }
+
+    /// True if a recent turn had work for several workers.
+    pub(crate) fn is_busy(&self) -> bool {
+        self.divided.is_some_and(|at| self.shared.now < at + self.shared.settings.tick)
     }
 
     /// Handles all queued inputs. An event that is not queued calls this first, so that it overtakes none of them.
@@ -139,9 +170,8 @@ impl<S: StateMachine> Engine<S> {
             return self.serve_on_workers(places, workers, depth_on_workers);
         }
         for place in places {
-            let Some(admission) = self.prepare(*place)? else { continue };
             let Some(slot) = self.groups.unpacked(*place) else { continue };
-            match slot.serve(&mut self.shared, admission, depth_alone) {
+            match slot.serve(&mut self.shared, self.lineages.admission(slot.id), self.ticks, depth_alone) {
                 Ok(true) => {}
                 result => self.resume(*place, result.err(), depth_alone)?,
             }
@@ -149,14 +179,10 @@ impl<S: StateMachine> Engine<S> {
         Ok(())
     }
 
-    /// Gives a group the ticks that it has missed. `None` if it has no core.
-    fn prepare(&mut self, place: GroupSlot) -> Result<Option<Admission>, EngineError> {
-        let id = self.call_at(place, |group, _| Ok(group.id()))?;
-        Ok(id.map(|id| self.lineages.admission(id)))
-    }
-
     fn serve_on_workers(&mut self, places: &[GroupSlot], workers: usize, depth: Depth) -> Result<(), EngineError> {
-        let shares = self.lend_groups(places, workers)?;
+        let shares = self.lend_groups(places, workers);
+        let tick = self.ticks;
+        self.divided = Some(self.shared.now);
         let log = self.shared.log.lend();
         let (sender, receiver) = mpsc::sync_channel(shares.len());
         let mut jobs: Vec<Job> = Vec::with_capacity(shares.len());
@@ -164,7 +190,7 @@ impl<S: StateMachine> Engine<S> {
             let shared = self.shared.for_worker(Arc::clone(&log));
             let sender = sender.clone();
             // The receiver outlives the jobs, and has room for all reports.
-            jobs.push(Box::new(move || drop(sender.send((number, serve_loans(shared, loans, depth))))));
+            jobs.push(Box::new(move || drop(sender.send((number, serve_loans(shared, loans, tick, depth))))));
         }
         self.workers.run(jobs);
         self.shared.log.take_back(log);
@@ -183,6 +209,8 @@ impl<S: StateMachine> Engine<S> {
             for (to, frames) in report.outgoing {
                 self.shared.outgoing.entry(to).or_default().extend(frames);
             }
+            self.shared.stall.merge(&report.stall);
+            self.shared.binders.merge(report.binders);
             interrupted.extend(report.interrupted);
         }
         // The engine is whole again only now, and a repair may look at other groups.
@@ -190,21 +218,16 @@ impl<S: StateMachine> Engine<S> {
     }
 
     /// Takes groups out of the table, and divides them into at most `workers` shares of similar work.
-    fn lend_groups(&mut self, places: &[GroupSlot], workers: usize) -> Result<Vec<Vec<Loan<S>>>, EngineError> {
-        // Preparing one group may look at others, so none is taken out before all are prepared.
-        let mut prepared = Vec::with_capacity(places.len());
-        for place in places {
-            prepared.extend(self.prepare(*place)?.map(|admission| (*place, admission)));
-        }
+    fn lend_groups(&mut self, places: &[GroupSlot], workers: usize) -> Vec<Vec<Loan<S>>> {
         let mut shares: Vec<(usize, Vec<Loan<S>>)> = Vec::new();
-        shares.resize_with(workers.min(prepared.len()), || (0, Vec::with_capacity(2 * places.len() / workers)));
-        for (place, admission) in prepared {
-            let slot = self.groups.lend(place);
+        shares.resize_with(workers.min(places.len()), || (0, Vec::with_capacity(2 * places.len() / workers)));
+        for place in places {
+            let Some(slot) = self.groups.lend(*place) else { continue };
             let (work, loans) = shares.iter_mut().min_by_key(|(work, _)| *work).expect("there is a worker");
             *work += slot.work();
-            loans.push(Loan { place, slot, admission });
+            loans.push(Loan { place: *place, admission: self.lineages.admission(slot.id), slot });
         }
-        Ok(shares.into_iter().map(|(_, loans)| loans).collect())
+        shares.into_iter().map(|(_, loans)| loans).collect()
     }
 
     /// Continues with a group at which [`Slot::serve`] has stopped. It is flushed and applied later in the turn.

@@ -42,16 +42,21 @@ pub(crate) enum Release {
 }
 
 impl<S: StateMachine> Group<S> {
-    /// Begins a checkpoint if it is time for one.
-    pub fn begin_checkpoint(&mut self, shared: &mut TurnContext) -> Option<CheckpointJob<S::CheckpointDone>> {
-        let TurnContext { now, settings, log, configurations, .. } = shared;
+    pub fn is_checkpoint_due(&self, shared: &TurnContext) -> bool {
+        let TurnContext { now, settings, .. } = shared;
         let asked_for = self.replica.machine.wants_checkpoint()
             || self.replica.machine.unsaved_bytes() >= settings.checkpoint_bytes;
         let due = self.checkpoint_now
             || self.replica.replay_bytes >= settings.checkpoint_bytes
             || self.unsaved.is_some_and(|unsaved| unsaved.is_due(*now, settings));
         let before = || self.replica.machine.checkpointed().position.index;
-        if !(asked_for || due && self.replica.applied.index > before()) || !self.replica.can_checkpoint() {
+        asked_for || due && self.replica.applied.index > before()
+    }
+
+    /// Begins a checkpoint that is due, unless it has to wait.
+    pub fn begin_checkpoint(&mut self, shared: &mut TurnContext) -> Option<CheckpointJob<S::CheckpointDone>> {
+        let TurnContext { log, configurations, .. } = shared;
+        if !self.replica.can_checkpoint() {
             return None;
         }
         let configuration = self.node.configuration_at(self.replica.applied.index);

@@ -13,7 +13,6 @@ use crate::machine::StateMachine;
 use crate::orders::FIRST_STATE;
 use crate::shared::TurnContext;
 use crate::split_brain::HistoryGuard;
-use crate::split_brain::commits_file::CommitsFile;
 use crate::split_brain::control_message::ControlMessage;
 use crate::split_brain::fork::Sample;
 
@@ -40,10 +39,11 @@ impl<S: StateMachine> Group<S> {
         if self.node.term_at(index) == Some(noted.term) { known.max(index) } else { known }
     }
 
-    pub fn note_applied(&self, file: &mut CommitsFile) {
-        if self.replica.applied.index > FIRST_STATE.index && self.replica.machine.history_guard() != HistoryGuard::Off {
-            file.note(self.replica.id, self.replica.applied);
-        }
+    /// The last applied entry, if the commits file should record it.
+    pub fn guarded_position(&self) -> Option<LogPosition> {
+        let applied = self.replica.applied;
+        (applied.index > FIRST_STATE.index && self.replica.machine.history_guard() != HistoryGuard::Off)
+            .then_some(applied)
     }
 
     /// A leader replaces the entries from `first` on. If they are from before a crash, nothing shows whether it may.

@@ -8,6 +8,17 @@ use crate::machine::StateMachine;
 use crate::quiescence::{Agreement, Offer, Quiescence, Reign, Reliance};
 use crate::shared::TurnContext;
 
+/// What a replica with a working leader, and an agreement to quiesce, is doing.
+#[derive(Clone, Copy)]
+pub(crate) enum Activity {
+    /// It can quiesce, but will probably be used again soon.
+    Idle,
+    /// A request is in progress.
+    Serving,
+    /// The state machine needs ticks.
+    Ticking,
+}
+
 impl<S: StateMachine> Group<S> {
     /// True if this replica needs no ticks now. If that depends on the other members, they are asked.
     pub fn try_quiesce(&mut self, quiescence: &mut Quiescence, shared: &TurnContext) -> bool {
@@ -142,11 +153,32 @@ impl<S: StateMachine> Group<S> {
             || self.lag.is_unfit()
     }
 
-    /// True if this replica has a working leader with which it has agreed to quiesce, and the state machine needs no tick.
-    pub fn only_serves_requests(&self) -> bool {
-        matches!(self.reliance, Reliance::Given { .. } | Reliance::Taken { .. })
+    /// `None` if more than the replica itself decides whether it quiesces, for example during an election.
+    pub fn steady_activity(&self, shared: &TurnContext) -> Option<Activity> {
+        let has_agreement = match self.reliance {
+            Reliance::Given { .. } => matches!(self.agreement, Agreement::Reached),
+            Reliance::Taken { .. } => !self.misses_leader && !self.node.suspects_leader(),
+            Reliance::None | Reliance::Doubted(_) => false,
+        };
+        if !has_agreement || self.reliance != Reliance::of(&self.node) {
+            None
+        } else if !self.replica.machine.may_sleep() {
+            Some(Activity::Ticking)
+        } else if !self.node.is_quiet(|id| shared.away.contains(&id)) || self.has_waiting_work() {
+            Some(Activity::Serving)
+        } else {
+            self.in_use.then_some(Activity::Idle)
+        }
+    }
+
+    /// True if a worker may give this replica its tick later in the turn, which has to serve the replica anyway.
+    pub fn can_tick_on_worker(&self) -> bool {
+        self.has_waiting_work()
+            && self.node.leader().is_some()
             && !self.node.suspects_leader()
-            && self.replica.machine.may_sleep()
+            && self.members().lease.is_none()
+            && self.sending.is_empty()
+            && self.wanted.is_empty()
     }
 
     /// True if clients have used this replica lately, so that they will probably do so again.

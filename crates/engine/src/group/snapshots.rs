@@ -94,6 +94,9 @@ impl<S: StateMachine> Group<S> {
 
     /// Continues all transfers as time passes, and gives up those without progress.
     pub(super) fn continue_sending(&mut self, shared: &mut TurnContext) -> Result<(), EngineError> {
+        if shared.is_worker() {
+            return Ok(()); // a group with transfers also gets ticks outside the workers
+        }
         for to in self.sending.receivers() {
             if !self.sending.pass_time(shared, self.replica.id, to)? {
                 tracing::warn!(

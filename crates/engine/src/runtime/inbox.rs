@@ -10,6 +10,8 @@
 //!   it is the engine's thread, and more of them arrive while it wakes up.
 //! - The thread of the log runs the engine after it has written a single entry. After a larger write it begins the next
 //!   one, and leaves the rest to the engine's thread.
+//! - While turns are divided among workers, they all run on the engine's thread. A task that waited for the workers
+//!   could not read the messages for the next turn.
 //! - Everything else is left to the engine's thread: passing time, and work that remains after a turn
 //!   (docs/internals/decisions/0030).
 //!
@@ -46,6 +48,7 @@ trait Turns<S: StateMachine>: Send {
     fn turn(&mut self, now: Duration, events: Vec<Event<S>>, outbox: &mut dyn Outbox<S>) -> Result<bool, EngineError>;
     fn next_tick(&self) -> Duration;
     fn log_bytes(&self) -> u64;
+    fn is_busy(&self) -> bool;
 }
 
 impl<S: StateMachine> Turns<S> for Engine<S> {
@@ -55,6 +58,10 @@ impl<S: StateMachine> Turns<S> for Engine<S> {
 
     fn next_tick(&self) -> Duration {
         Engine::next_tick(self)
+    }
+
+    fn is_busy(&self) -> bool {
+        Engine::is_busy(self)
     }
 
     fn log_bytes(&self) -> u64 {
@@ -88,7 +95,7 @@ impl<S: StateMachine> Driver<S> {
     fn turn(&mut self, events: Vec<Event<S>>) -> Result<Remaining, EngineError> {
         let more = self.engine.turn(self.clock.now(), events, &mut *self.outbox)?;
         self.timings.log_bytes.store(self.engine.log_bytes(), Relaxed);
-        Ok(Remaining { more, next_tick: self.engine.next_tick() })
+        Ok(Remaining { more, is_busy: self.engine.is_busy(), next_tick: self.engine.next_tick() })
     }
 }
 
@@ -97,6 +104,8 @@ impl<S: StateMachine> Driver<S> {
 struct Remaining {
     /// True if there is more work, so that the next turn should follow at once.
     more: bool,
+    /// True if the next turn will probably need several workers.
+    is_busy: bool,
     /// When the next turn is due without new events.
     next_tick: Duration,
 }
@@ -133,7 +142,7 @@ impl<S: StateMachine> Default for Inbox<S> {
             turning: false,
             asleep: false,
             overdue: false,
-            remaining: Remaining { more: false, next_tick: Duration::ZERO },
+            remaining: Remaining { more: false, is_busy: false, next_tick: Duration::ZERO },
             closed: false,
         };
         Inbox {
@@ -307,6 +316,9 @@ impl<S: StateMachine> Inbox<S> {
     }
 
     fn run_or_leave(&self, mut state: MutexGuard<'_, State<S>>) {
+        if state.remaining.is_busy {
+            return self.leave(state);
+        }
         match state.take_turn() {
             Some(events) => {
                 drop(state);

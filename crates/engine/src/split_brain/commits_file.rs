@@ -133,7 +133,8 @@ impl CommitsFile {
 }
 
 fn encode(positions: &Positions) -> Vec<u8> {
-    let mut bytes = MAGIC.to_vec();
+    let mut bytes = Vec::with_capacity(MAGIC.len() + 8 + positions.len() * GROUP_BYTES);
+    bytes.extend_from_slice(MAGIC);
     bytes.put_u32(positions.len() as u32);
     for (group, at) in positions {
         [group.0, at.index.0, at.term.0].into_iter().for_each(|number| bytes.put_u64(number));

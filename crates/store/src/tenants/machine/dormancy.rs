@@ -325,10 +325,7 @@ impl TenantMachine {
 
 impl Open {
     pub(super) fn is_full(&self) -> bool {
-        self.link
-            .reader()
-            .alarms()
-            .is_ok_and(|alarms| alarms.iter().any(|(_, alarm)| *alarm == kontiki_kv::Alarm::NoSpace))
+        self.link.reader().has_alarm(kontiki_kv::Alarm::NoSpace)
     }
 
     /// True if time changes this state, so that its leader must stay open.
