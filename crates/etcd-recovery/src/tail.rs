@@ -6,12 +6,14 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use kontiki_backups::Host;
 use kontiki_kv::{Event, KeyRange, Reader};
-use kontiki_store::{Store, WatchCreate, WatchKind, WatchStream};
+use kontiki_store::{Store, WatchCreate, WatchKind, WatchStream, block_if};
 
 use crate::segment::{Encoded, Record, SEGMENT_BYTES};
 
 /// The memory for a record, besides its bytes.
 const OVERHEAD: usize = 96;
+/// Encoding more events would delay the other tasks of the thread.
+const MANY_EVENTS: usize = 65_536;
 
 /// Consecutive records.
 #[derive(Debug)]
@@ -121,12 +123,15 @@ impl Tail {
         loop {
             match stream.next().await.kind {
                 WatchKind::Events(events) => {
-                    let events: Vec<&Event> = events.iter().map(|event| &**event).collect();
                     let time = self.host.time_of_day_ms();
-                    let Some(records) = reader().map(|reader| Record::all_of(&events, &reader, time, is_late())) else {
-                        break;
-                    };
-                    records.iter().for_each(|record| self.push(record.encoded()));
+                    let Some(reader) = reader() else { break };
+                    let is_late = is_late();
+                    block_if(events.len() > MANY_EVENTS, move || {
+                        let events: Vec<&Event> = events.iter().map(|event| &**event).collect();
+                        for record in Record::all_of(&events, &reader, time, is_late) {
+                            self.push(record.encoded());
+                        }
+                    });
                     tokio::task::yield_now().await;
                 }
                 WatchKind::Created | WatchKind::Progress => {}

@@ -46,6 +46,7 @@
 mod auth;
 mod backup_tokens;
 mod backups;
+mod blocking;
 mod bootstrap;
 mod bug;
 mod calls;
@@ -85,6 +86,8 @@ mod watch;
 
 pub use auth::{AuthOptions, TokenText, VERIFY_ONLY};
 pub use backups::BackupFigures;
+#[doc(hidden)]
+pub use blocking::block_if;
 #[doc(hidden)]
 pub use data_dir::unused::undo_first_start;
 pub use data_dir::{HistoryId, member_id, prepare_directory};

@@ -1,6 +1,6 @@
 //! `Watch.Watch`: one stream, many watches.
 
-use kontiki_store::WatchResponse;
+use kontiki_store::{WatchKind, WatchResponse, block_if};
 use tonic::Status;
 
 use crate::grpc::{self, MessageReader, ResponseStream};
@@ -8,6 +8,9 @@ use crate::metrics;
 use crate::services::watch_session::WatchSession;
 use crate::services::watch_wire::{Assembly, parts};
 use crate::shared::Server;
+
+/// Encoding more events would delay the other connections of the thread.
+const MANY_EVENTS: usize = 65_536;
 
 /// Serves the stream until the client resets it. A client that only ends its requests still receives events.
 pub(crate) async fn serve(
@@ -41,7 +44,8 @@ pub(crate) async fn serve(
                 }
                 let mut response = Some(response);
                 while let Some(ready) = response {
-                    write(server, &session, &ready, counters, &mut out)?;
+                    let is_long = matches!(&ready.kind, WatchKind::Events(events) if events.len() > MANY_EVENTS);
+                    block_if(is_long, || write(server, &session, ready, counters, &mut out))?;
                     response = if out.is_full() { None } else { session.try_next() };
                 }
                 let full = out.is_full();
@@ -57,16 +61,18 @@ pub(crate) async fn serve(
     }
 }
 
+/// Also drops the response, which can take as long as encoding it.
 fn write(
     server: &Server,
     session: &WatchSession<'_>,
-    response: &WatchResponse,
+    response: WatchResponse,
     counters: &metrics::Call,
     out: &mut Assembly,
 ) -> Result<(), Status> {
     let limit = session.fragments(response.watch_id).then_some(server.settings.request_bytes_max);
-    for part in parts(|revision| server.header(revision), response, limit) {
+    for part in parts(|revision| server.header(revision), &response, limit) {
         counters.sent(1, part.write(out)?);
     }
+    drop(response);
     Ok(())
 }

@@ -8,8 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
-use kontiki_store::{StoreError, measure_disk_waits};
-use tokio::runtime::{Handle, RuntimeFlavor};
+use kontiki_store::{StoreError, block_if, measure_disk_waits};
 use tokio::sync::Semaphore;
 use tonic::Status;
 
@@ -43,12 +42,10 @@ impl ColdReads {
     }
 
     /// Runs a read of a task that serves only one call. If the read is likely to wait, this thread's other tasks move to
-    /// another thread first.
+    /// another thread first, unless all threads for reads are in use.
     pub fn run_in_own_task<T>(&self, read: impl FnOnce() -> T) -> T {
-        if self.is_cold() && Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread {
-            return tokio::task::block_in_place(|| self.run_here(read));
-        }
-        self.run_here(read)
+        let permit = self.is_cold().then(|| self.threads.try_acquire().ok()).flatten();
+        block_if(permit.is_some(), || self.run_here(read))
     }
 
     fn is_cold(&self) -> bool {

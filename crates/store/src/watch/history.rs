@@ -70,6 +70,18 @@ impl Page {
     }
 }
 
+impl Drop for Page {
+    /// Freeing millions of events takes a second, and pages are dropped under locks.
+    fn drop(&mut self) {
+        if self.events.len() > LARGE as usize
+            && let Ok(runtime) = tokio::runtime::Handle::try_current()
+        {
+            let events = std::mem::take(&mut self.events);
+            runtime.spawn_blocking(move || drop(events));
+        }
+    }
+}
+
 /// A part of the history for one watch.
 #[derive(Debug)]
 pub struct Selected {
@@ -84,6 +96,8 @@ pub struct Selected {
 #[derive(Debug, Default)]
 pub struct History {
     pages: Mutex<VecDeque<Arc<Page>>>,
+    /// Held while a watch reads a [large](History::is_large) revision, which takes a thread and much memory.
+    pub large_read: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl History {
@@ -110,6 +124,9 @@ impl History {
         let mut next = from;
         let mut has_read = false;
         for _ in 0..JOINED_PAGES_MAX {
+            if next > from && self.is_large(reader, next) {
+                break;
+            }
             let page = match self.kept(next) {
                 Some(page) => page,
                 // The newest page would be short, and would displace a full one.
@@ -126,6 +143,14 @@ impl History {
             }
         }
         Ok(Selected { events, next_revision: next, has_read })
+    }
+
+    /// True if [`History::events_for`] may take long at this revision. That call also reports read errors.
+    pub fn is_large(&self, reader: &Reader, revision: i64) -> bool {
+        match self.kept(revision) {
+            Some(page) => page.events.len() > LARGE as usize + PAGE_REVISIONS as usize,
+            None => revision <= reader.revision() && reader.has_more_events(revision, LARGE).unwrap_or(false),
+        }
     }
 
     /// A page in memory that has all events of this revision.
@@ -145,8 +170,9 @@ impl History {
                 return Ok(Arc::clone(page));
             }
             if let Some(events) = reader.events_in_range(from, &span.range(), LARGE as usize)? {
-                let page = Page::new(from, from + 1, events.into_iter().map(SharedEvent::from).collect());
-                return Ok(self.keep(Page { only: Some(span.clone()), ..page }));
+                let mut page = Page::new(from, from + 1, events.into_iter().map(SharedEvent::from).collect());
+                page.only = Some(span.clone());
+                return Ok(self.keep(page));
             }
         }
         self.page(reader, from, lagging)
@@ -282,6 +308,7 @@ mod tests {
             let page = history.page_for(&kv.reader(), &filter(key, range_end).span, from, 1).unwrap();
             (page.events.len(), page.next_revision)
         };
+        assert_eq!([8, 9, 10].map(|revision| history.is_large(&kv.reader(), revision)), [false, true, false]);
         assert_eq!(read("k3", "", 7), (2, 9), "the page before it ends there");
         assert_eq!([read("other", "", 9), read("k3", "k5", 9), read("k", "l", 9)], [(0, 10), (2, 10), (7, 10)]);
     }

@@ -13,6 +13,7 @@ use super::hub::WatchLimit;
 use super::queue::{Item, Queue};
 use super::span::Span;
 use super::{Hub, WatchCreate, WatchFilter, WatchKind, WatchResponse};
+use crate::blocking::block_if;
 use crate::bug;
 use crate::current_reader::CurrentReader;
 
@@ -289,7 +290,15 @@ impl WatchStream {
                     self.steps_left = STEPS_PER_TURN;
                 }
                 self.steps_left -= 1;
-                match self.read_page() {
+                let is_large = self
+                    .next_unsynced()
+                    .is_some_and(|id| self.hub.history.is_large(&self.current.get(), self.unsynced[&id].next));
+                let large_read = is_large.then(|| Arc::clone(&self.hub.history.large_read));
+                let _turn = match large_read {
+                    Some(lock) => Some(Box::pin(lock.lock_owned()).await),
+                    None => None,
+                };
+                match block_if(is_large, || self.read_page()) {
                     Some(response) => return response,
                     None => continue,
                 }
@@ -312,10 +321,15 @@ impl WatchStream {
         self.unreadable == Some(self.current.replacements())
     }
 
+    /// The unsynced watch whose turn it is.
+    fn next_unsynced(&self) -> Option<i64> {
+        let behind = self.unsynced.range(self.turn.saturating_add(1)..).next();
+        behind.or_else(|| self.unsynced.iter().next()).map(|(watch_id, _)| *watch_id)
+    }
+
     /// Reads a page of the history for one of the unsynced watches, or finds that it has caught up.
     fn read_page(&mut self) -> Option<WatchResponse> {
-        let behind = self.unsynced.range(self.turn.saturating_add(1)..).next();
-        let (&watch_id, _) = behind.or_else(|| self.unsynced.iter().next())?;
+        let watch_id = self.next_unsynced()?;
         self.turn = watch_id;
         let readers = self.current.replacements();
         let reader = self.current.get();
