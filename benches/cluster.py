@@ -35,6 +35,23 @@ def kontiki() -> str:
     raise SystemExit("`kontiki` is needed to send the load: build it with `cargo build --release`, or name it with KONTIKI")
 
 
+def go_program(name: str) -> str:
+    """Builds a load generator from clients/go, and returns its path."""
+    if not shutil.which("go"):
+        raise SystemExit("Go is needed to build the load generator")
+    root = Path(__file__).resolve().parent.parent
+    program = Path(os.environ.get("CARGO_TARGET_DIR", root / "target"), "benches", name).resolve()
+    subprocess.run(["go", "build", "-C", root / "clients/go", "-buildvcs=false", "-ldflags=-s -w", "-o", program, f"./{name}"],
+                   env=os.environ | {"CGO_ENABLED": "0"}, check=True)
+    return str(program)
+
+
+def cpu_seconds(pid: int) -> float:
+    """The CPU time that a process has used."""
+    fields = Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()
+    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+
 class Load(subprocess.Popen[str]):
     """A run of `kontiki bench`. It has begun when this returns."""
 
@@ -165,6 +182,10 @@ class Cluster:
         words = f"put --sequential --total {keys} --keys {keys} --clients 256 --connections 16"
         if self.load(words, members)["errors_or_missing"]:
             raise SystemExit(f"{self.name}: not all keys could be written")
+
+    def cpu_seconds(self) -> float:
+        """The CPU time that all members have used."""
+        return sum(cpu_seconds(process.pid) for process in self.procs)
 
     def disk_mib(self, i: int) -> int:
         files = (os.path.join(d, f) for d, _, names in os.walk(f"{self.dir}/m{i}") for f in names)
