@@ -12,6 +12,7 @@ use redb::{
 
 use crate::error::{KvError, opening, storage};
 use crate::file::pending::{self, Merged, ReadRange, ReadTable};
+use crate::file::positions::LogPositions;
 use crate::file::recent::RecentValues;
 use crate::file::sealed;
 use crate::file::value_log::{Held, KeptSegments};
@@ -88,6 +89,7 @@ pub(crate) struct File {
     kept: KeptSegments,
     /// Large values that were read recently.
     recent: RecentValues,
+    positions: LogPositions,
     /// Memory for pages of the file and for those values.
     cache_bytes: usize,
     /// The last checkpoint has moved pending heads to `keys` up to this prefix.
@@ -110,7 +112,7 @@ impl File {
             .create_with_backend(Handle(Arc::clone(&sealed)))
             .map_err(opening)?;
         let (kept, recent, settled) = (KeptSegments::none(), RecentValues::default(), Mutex::default());
-        Ok(File { database, sealed, kept, recent, cache_bytes, settled })
+        Ok(File { database, sealed, kept, recent, positions: LogPositions::default(), cache_bytes, settled })
     }
 
     /// Adds the log segments that may hold large values.
@@ -126,6 +128,11 @@ impl File {
     /// Large values that were read recently.
     pub(crate) fn recent(&self) -> &RecentValues {
         &self.recent
+    }
+
+    /// Where the log has large values that were read recently.
+    pub(crate) fn positions(&self) -> &LogPositions {
+        &self.positions
     }
 
     /// Where the next checkpoint continues to move pending heads to `keys`.
@@ -355,7 +362,7 @@ impl Base {
         &self.file
     }
 
-    /// Log segments that the checkpoint refers to.
+    /// Log segments that the checkpoint refers to, in order.
     pub(crate) fn segments(&self) -> &[u64] {
         self.held.segments()
     }

@@ -110,7 +110,9 @@ fn keep(base: &Base, large: &[(&StoredVersion, LogPart)]) -> BTreeMap<u64, (Held
 #[derive(Default)]
 struct PartReader {
     part: Option<LogPart>,
+    /// The first `len` bytes are the part. The buffer only grows, so that it is not filled with zeros for every part.
     bytes: Vec<u8>,
+    len: usize,
     /// The position after the last value that was found: the values are in the order in which they were written.
     at: usize,
 }
@@ -121,15 +123,13 @@ impl PartReader {
         if self.part != Some(part) {
             self.part = Some(part);
             self.at = 0;
-            self.bytes.clear();
-            if part.bytes <= PART_BYTES_MAX {
-                self.bytes.resize(part.bytes as usize, 0);
-            }
-            if kept.read_part(part, &mut self.bytes).is_err() {
-                self.bytes.clear();
+            self.len = if part.bytes <= PART_BYTES_MAX { part.bytes as usize } else { 0 };
+            self.bytes.resize(self.len.max(self.bytes.len()), 0);
+            if kept.read_part(part, &mut self.bytes[..self.len]).is_err() {
+                self.len = 0;
             }
         }
-        let rest = &self.bytes[self.at..];
+        let rest = &self.bytes[self.at..self.len];
         let head = &value[..value.len().min(HEAD_BYTES)];
         let start = memmem::find_iter(rest, head).take(HEADS_MAX).find(|start| rest[*start..].starts_with(value))?;
         let offset = part.offset + (self.at + start) as u64;

@@ -12,6 +12,7 @@ pub(crate) mod in_log;
 pub(crate) mod overlay;
 pub(crate) mod pace;
 pub(crate) mod pending;
+pub(crate) mod positions;
 pub(crate) mod recent;
 pub(crate) mod sealed;
 pub(crate) mod segments;

@@ -13,6 +13,7 @@ use crate::file::in_log::InLog;
 use crate::file::segments::SegmentChanges;
 use crate::file::value_log::KeptSegments;
 use crate::rows::large_value::{CUT_SHORT, Row, SMALL_BYTES_MAX, ValuePointer, counted, logged_key, rows};
+use crate::rows::place::ChangePosition;
 use crate::rows::record;
 use crate::rows::segment::LogPointer;
 use crate::rows::stored::StoredVersion;
@@ -20,10 +21,36 @@ use crate::table::Table;
 
 /// Reads a value.
 pub(crate) fn read(base: &Base, pointer: ValuePointer) -> Result<Bytes, KvError> {
-    if !base.segments().is_empty()
-        && let Some(row) = base.row(Table::Values, &logged_key(pointer.row))?
-    {
-        let logged = LogPointer::decode(row.value()).ok_or(CUT_SHORT)?;
+    read_from(base, pointer, position_in_log(base, pointer)?)
+}
+
+/// As [`read`], for the version at a place. Remembers the value's position for [`read_again`].
+pub(crate) fn read_and_remember(base: &Base, place: ChangePosition, pointer: ValuePointer) -> Result<Bytes, KvError> {
+    let logged = position_in_log(base, pointer)?;
+    let value = read_from(base, pointer, logged)?;
+    if let Some(logged) = logged {
+        base.file().positions().add(place, logged);
+    }
+    Ok(value)
+}
+
+/// Reads the value of the version at a place without searching any table. None if its position is not remembered.
+pub(crate) fn read_again(base: &Base, place: ChangePosition) -> Result<Option<Bytes>, KvError> {
+    // A checkpoint may have copied the value and released the segment. The base keeps its own segments readable.
+    let is_kept = |logged: &LogPointer| base.segments().binary_search(&logged.segment).is_ok();
+    base.file().positions().get(place).filter(is_kept).map(|logged| base.file().kept().read(logged)).transpose()
+}
+
+fn position_in_log(base: &Base, pointer: ValuePointer) -> Result<Option<LogPointer>, KvError> {
+    if base.segments().is_empty() {
+        return Ok(None);
+    }
+    let row = base.row(Table::Values, &logged_key(pointer.row))?;
+    row.map(|row| LogPointer::decode(row.value()).ok_or(CUT_SHORT)).transpose()
+}
+
+fn read_from(base: &Base, pointer: ValuePointer, logged: Option<LogPointer>) -> Result<Bytes, KvError> {
+    if let Some(logged) = logged {
         return whole(pointer, base.file().kept().read(logged)?);
     }
     let (from, to) = (pointer.row.to_be_bytes(), pointer.end().to_be_bytes());

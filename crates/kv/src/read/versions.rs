@@ -13,6 +13,7 @@ use crate::file::values;
 use crate::memory::memtable::InFile;
 use crate::rows::change::Change;
 use crate::rows::key;
+use crate::rows::large_value::SMALL_BYTES_MAX;
 use crate::rows::place::{ChangePosition, Links};
 use crate::rows::record::{self, Content, Head, Version};
 use crate::rows::stored::StoredVersion;
@@ -76,21 +77,26 @@ const LOST: KvError =
 /// The value of a key's newest version, if the key's head does not have it.
 fn newest_value(base: &Base, newest: &Version) -> Result<Bytes, KvError> {
     let (place, recent) = (newest.place(), base.file().recent());
+    if newest.value_len <= SMALL_BYTES_MAX {
+        return Ok(written_at(base, place, true)?.ok_or(LOST)?.value); // the caches have only large values
+    }
     if let Some(value) = recent.get(place).filter(|value| value.len() == newest.value_len) {
         return Ok(value);
     }
-    let row = base.row(Table::Revisions, &key::revision(place.0, place.1))?.ok_or(LOST)?;
-    let version = Change::decode(place, row.value())?.version;
-    match record::content(version)? {
-        Content::Inline(at) => Ok(Bytes::copy_from_slice(&version[at..])),
-        Content::Separate(pointer) => {
-            let value = values::read(base, pointer)?;
-            if !base.is_uncached() {
-                recent.add(place, &value);
-            }
-            Ok(value)
+    let value = if let Some(value) = values::read_again(base, place)? {
+        value
+    } else {
+        let row = base.row(Table::Revisions, &key::revision(place.0, place.1))?.ok_or(LOST)?;
+        let version = Change::decode(place, row.value())?.version;
+        match record::content(version)? {
+            Content::Inline(at) => return Ok(Bytes::copy_from_slice(&version[at..])),
+            Content::Separate(pointer) => values::read_and_remember(base, place, pointer)?,
         }
+    };
+    if !base.is_uncached() {
+        recent.add(place, &value);
     }
+    Ok(value)
 }
 
 /// The version at a place in the base.

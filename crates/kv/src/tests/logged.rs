@@ -75,6 +75,22 @@ fn the_rest_of_a_little_used_segment_is_copied() {
 }
 
 #[test]
+fn a_remembered_position_is_used_only_while_its_segment_is_kept() {
+    let disk = filled().disk.after_crash();
+    let without_cache = Options { cache_bytes: 0, ..Options::default() };
+    let kv = Kv::open_beside(KeptSegments::of(disk.log.clone()), disk.clone(), without_cache).unwrap();
+    let mut machine = Machine { kv, disk, logs: true };
+    let place = (machine.range(&get(&key(1), "")).unwrap().kvs[0].mod_revision, 0);
+    let read_again = |machine: &Machine| file::values::read_again(&machine.kv.reader().pin().view.base, place).unwrap();
+    assert_eq!(read_again(&machine), Some(bytes(&large(1))));
+
+    (0..VALUES).filter(|n| *n != 1).for_each(|n| machine.put(&key(n), "x"));
+    compact(&mut machine);
+    assert_eq!(read_again(&machine), None);
+    assert_eq!(machine.range(&get(&key(1), "")).unwrap().kvs[0].value, large(1));
+}
+
+#[test]
 fn a_few_large_values_are_not_worth_a_segment() {
     let mut machine = Machine::with_log();
     for n in 0..40 {
