@@ -5,12 +5,9 @@ use std::io;
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::thread::JoinHandle;
 
-use tokio::sync::oneshot;
+use tokio::sync::{Semaphore, oneshot};
 
 use crate::lock::lock;
-
-/// Limit for the jobs that wait for a thread. Their callers may have given up, so nothing else bounds them if the disk hangs.
-const QUEUED_MAX: usize = 16_384;
 
 type Job = Box<dyn FnOnce() + Send>;
 
@@ -18,14 +15,20 @@ type Job = Box<dyn FnOnce() + Send>;
 pub struct Pools {
     pub compaction: Pool,
     pub reads: Pool,
+    /// Limit the reads, and so the memory of their results.
+    pub small_reads: Arc<Semaphore>,
+    pub large_reads: Arc<Semaphore>,
 }
 
 impl Pools {
     pub fn start(cores: usize) -> io::Result<Pools> {
+        // These threads mostly wait, and an SSD needs many concurrent reads to reach its throughput.
+        let readers = (4 * cores).clamp(16, 64);
         Ok(Pools {
             compaction: Pool::start("kontiki-compact", cores.div_ceil(4).min(8), kontiki_world::lower_thread_priority)?,
-            // These threads mostly wait, and an SSD needs many concurrent reads to reach its throughput.
-            reads: Pool::start("kontiki-read", (4 * cores).clamp(16, 64), || ())?,
+            reads: Pool::start("kontiki-read", readers, || ())?,
+            small_reads: Arc::new(Semaphore::new(readers)),
+            large_reads: Arc::new(Semaphore::new((cores / 4).clamp(2, 4))),
         })
     }
 
@@ -78,7 +81,7 @@ impl Pool {
         })
     }
 
-    /// Runs work, unless the future is dropped before the work begins. `None` if the pool is overloaded or has stopped.
+    /// Runs work, unless the future is dropped before the work begins. `None` if the pool has stopped.
     pub async fn run<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
         let (sender, receiver) = oneshot::channel();
         self.submit(Box::new(move || {
@@ -89,9 +92,20 @@ impl Pool {
         receiver.await.ok()
     }
 
+    /// The same with a permit, which is held until the caller has the result. If the caller gives up, the job keeps it.
+    pub async fn run_limited<T: Send + 'static>(
+        &self,
+        permits: Arc<Semaphore>,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Option<T> {
+        let permit = permits.acquire_owned().await.ok()?;
+        let (result, _permit) = self.run(move || (work(), permit)).await?;
+        Some(result)
+    }
+
     fn submit(&self, job: Job) {
         let mut state = lock(&self.shared.state);
-        if state.is_stopped || state.jobs.len() >= QUEUED_MAX {
+        if state.is_stopped {
             return;
         }
         state.jobs.push_back(job);
@@ -139,6 +153,19 @@ mod tests {
     use std::sync::Barrier;
 
     use super::*;
+
+    #[tokio::test]
+    async fn a_result_keeps_its_permit_until_it_is_taken() {
+        let pool = Pool::start("test", 1, || ()).unwrap();
+        let permits = Arc::new(Semaphore::new(1));
+        let (start, started) = std::sync::mpsc::channel();
+        let mut read = Box::pin(pool.run_limited(Arc::clone(&permits), move || started.recv().unwrap()));
+        assert_eq!(futures_util::FutureExt::now_or_never(&mut read), None);
+        start.send(7).unwrap();
+        pool.run(|| ()).await; // the only thread has now finished the read
+        assert_eq!(permits.available_permits(), 0);
+        assert_eq!((read.await, permits.available_permits()), (Some(7), 1));
+    }
 
     #[tokio::test]
     async fn jobs_run_in_parallel_until_the_pool_stops() {

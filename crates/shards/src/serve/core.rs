@@ -12,7 +12,7 @@ use futures_util::future::BoxFuture;
 use kontiki_engine::{Event, Inbox, Orders};
 use kontiki_txn::Fault;
 use kontiki_world::before;
-use tokio::sync::{Notify, Semaphore, oneshot};
+use tokio::sync::{Notify, oneshot};
 
 use crate::api::{Counters, Descriptor, Error, RangeId, StoreId, StoreLoad};
 use crate::jobs::Jobs;
@@ -26,8 +26,6 @@ use crate::storage::RangeRows;
 
 /// With more requests than this, it is faster if the engine handles them together on its own thread.
 const FEW_REQUESTS: u64 = 2;
-/// Limit for the reads with large responses that wait for the disk at the same time.
-const LARGE_READS_MAX: usize = 2;
 
 /// A store as its requests and its tasks see it.
 pub struct Core {
@@ -87,8 +85,6 @@ pub struct Core {
     pub jobs: Jobs,
     /// Set if the store runs with real threads.
     pub pools: OnceLock<Pools>,
-    /// Limits the memory that reads from the disk take together.
-    pub large_reads: Semaphore,
     /// Set if the store uses TLS with its peers.
     pub peer_certificates: OnceLock<Box<dyn Fn() -> Vec<kontiki_tls::CertificateInUse> + Send + Sync>>,
     /// Only a store on a real disk has this.
@@ -180,7 +176,6 @@ impl Core {
             backup_reporter: OnceLock::new(),
             jobs: Jobs::new(Arc::clone(&shared.clock), shared.settings.duty_grace()),
             pools: OnceLock::new(),
-            large_reads: Semaphore::new(LARGE_READS_MAX),
             peer_certificates: OnceLock::new(),
             are_files_gone: OnceLock::new(),
             transport: OnceLock::new(),

@@ -32,7 +32,10 @@ impl Core {
         T: Send + 'static,
     {
         source.rows.view.may_block = false;
+        // Requests run on many threads, so a large response also waits for its turn on a reader thread.
+        source.restart(SMALL_READ_BYTES);
         match work(&source, request) {
+            _ if source.is_exceeded() => {}
             Err(fault) if would_block(&fault) => {}
             outcome => return outcome.map_err(|fault| source.explain(self, fault)),
         }
@@ -53,21 +56,20 @@ impl Core {
             return work(&source).map_err(|fault| source.explain(self, fault));
         };
         let work = Arc::new(work);
-        let attempt = |mut source: Budgeted, bytes_max| {
+        let attempt = |mut source: Budgeted, bytes_max, permits| {
             let work = Arc::clone(&work);
             source.restart(bytes_max);
-            pools.reads.run(move || (work(&source), source))
+            pools.reads.run_limited(permits, move || (work(&source), source))
         };
         let attempts = async {
-            let (outcome, source) = attempt(source, SMALL_READ_BYTES).await?;
+            let (outcome, source) = attempt(source, SMALL_READ_BYTES, Arc::clone(&pools.small_reads)).await?;
             if !source.is_exceeded() {
                 return Some((outcome, source));
             }
-            let _permit = self.large_reads.acquire().await.ok()?;
-            attempt(source, RESPONSE_BYTES_MAX).await
+            attempt(source, RESPONSE_BYTES_MAX, Arc::clone(&pools.large_reads)).await
         };
-        let late = || Error::Unavailable(format!("timed out waiting for store {} to read from its disk", self.id()));
-        let (outcome, source) = before(&*self.clock, deadline, attempts).await.ok_or_else(late)?.ok_or(Error::Busy)?;
+        // Clients back off after this error, whereas they would answer a timeout by looking for another leader.
+        let (outcome, source) = before(&*self.clock, deadline, attempts).await.flatten().ok_or(Error::Busy)?;
         outcome.map_err(|fault| source.explain(self, fault))
     }
 }

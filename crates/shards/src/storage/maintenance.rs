@@ -49,10 +49,12 @@ impl Storage {
             (false, false) => Effort::Usual,
         };
         let compaction = self.attempt(|| Ok(tree.begin_compaction(effort)))?.flatten();
-        if compaction.is_none() && running == 0 {
-            // Compaction may have written less than expected, but nothing is left to do.
-            self.debt.store(0, Relaxed);
-            self.is_compaction_stuck.store(false, Relaxed);
+        if compaction.is_none() {
+            // Compaction may have written less than expected, but only the running steps are left to do.
+            self.debt.fetch_min(running * COMPACTION_PARTITIONS * tree.table_bytes() / AMPLIFICATION, Relaxed);
+            if running == 0 {
+                self.is_compaction_stuck.store(false, Relaxed);
+            }
         }
         Ok(compaction)
     }
