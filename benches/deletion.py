@@ -4,8 +4,9 @@
   deletion.py --server etcd=etcd --server "kontiki=kontiki server"
 
 Each server gets a cluster with --keys keys of 32 bytes. Other clients put --rate keys per second outside that range: for three seconds
-without the deletion, and then for --seconds with it. This time must include the checkpoint that follows the deletion. Latencies count from
-the time at which a put was scheduled. Memory is the resident size of the largest member.
+without the deletion, and then for --seconds with it. This time must include the checkpoint that follows the deletion: raise it if
+checkpoints_s is zero. Latencies count from the time at which a put was scheduled.
+Memory is the resident size of the largest member.
 
 KONTIKI names the program that sends the load, and BENCH_DIR the parent of the data directories; see benches/README.md.
 """
@@ -86,7 +87,7 @@ def main() -> None:
     parser.add_argument("--keys", type=int, default=5_000_000, help="keys to delete (%(default)s)")
     parser.add_argument("--members", type=int, default=3, help="(%(default)s)")
     parser.add_argument("--rate", type=int, default=500, help="other puts per second (%(default)s)")
-    parser.add_argument("--seconds", type=int, default=40, help="duration of the other puts (%(default)s)")
+    parser.add_argument("--seconds", type=int, default=60, help="duration of the other puts (%(default)s)")
     parser.add_argument("--port", type=int, default=26000, help="the first of ten ports per member (%(default)s)")
     options = parser.parse_args()
     for server in options.server:

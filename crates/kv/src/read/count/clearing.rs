@@ -78,9 +78,14 @@ impl Fences {
         let blocks = Arc::make_mut(&mut self.blocks);
         let mut cleared = blocks.split_off(&first);
         let mut after = last.map(|last| cleared.split_off(&last)).unwrap_or_default();
+        // Writes wait for this loop, so it avoids a search for each of tens of thousands of fences.
+        let earlier = self.retained.keys().filter(|fence| cleared.contains_key(*fence));
+        let mut earlier = earlier.cloned().collect::<Vec<_>>().into_iter().peekable();
+        self.removed.reserve(cleared.len());
         let mut since_retained = RETAINED_EVERY; // the first fence stays, because it may be the empty one
         for (fence, block) in cleared {
-            if since_retained >= RETAINED_EVERY || self.retained.contains_key(&fence) {
+            let was_retained = earlier.next_if_eq(&fence).is_some();
+            if was_retained || since_retained >= RETAINED_EVERY {
                 since_retained = 0;
                 if !block.dirty {
                     self.dirty.push(fence.clone());
