@@ -73,10 +73,12 @@ pub enum ConflictSource {
     FormerPeers,
 }
 
+type WaitingProposals = HashMap<u64, Waiter<Result<Applied, StoreError>>, NumberHashing>;
+
 /// The shared part. The order of the hash maps never matters, because they are only used to look up random tokens.
 #[derive(Debug)]
 pub struct Link {
-    proposals: Mutex<HashMap<u64, Waiter<Result<Applied, StoreError>>, NumberHashing>>,
+    proposals: Mutex<WaitingProposals>,
     reads: Mutex<WaitingReads>,
     calls: Mutex<HashMap<u64, Waiter<Option<Bytes>>>>,
     /// Clients that want a snapshot. None after the engine has stopped.
