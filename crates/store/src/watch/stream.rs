@@ -19,6 +19,8 @@ use crate::current_reader::CurrentReader;
 
 /// How often to check if a damaged state was replaced.
 const AGAIN: Duration = Duration::from_millis(100);
+/// How often to check whether another watch has finished reading a large revision.
+const LARGE_READ_RETRY: Duration = Duration::from_millis(10);
 /// Most watches of a stream.
 const WATCHES_MAX: usize = 10_000;
 /// A stream lets other streams run after it has read from the storage, or has served this many unsynced watches from
@@ -293,11 +295,12 @@ impl WatchStream {
                 let is_large = self
                     .next_unsynced()
                     .is_some_and(|id| self.hub.history.is_large(&self.current.get(), self.unsynced[&id].next));
-                let large_read = is_large.then(|| Arc::clone(&self.hub.history.large_read));
-                let _turn = match large_read {
-                    Some(lock) => Some(Box::pin(lock.lock_owned()).await),
-                    None => None,
-                };
+                let turn = is_large.then(|| Arc::clone(&self.hub.history.large_read).try_lock_owned());
+                // A stream must not queue for the lock. If its client is slow, it may not be polled when its turn comes.
+                if matches!(turn, Some(Err(_))) {
+                    before(&*self.clock, self.clock.now() + LARGE_READ_RETRY, self.queue.filled()).await;
+                    continue;
+                }
                 match block_if(is_large, || self.read_page()) {
                     Some(response) => return response,
                     None => continue,
