@@ -62,9 +62,12 @@ impl Core {
             pools.reads.run_limited(permits, move || (work(&source), source))
         };
         let attempts = async {
-            let (outcome, source) = attempt(source, SMALL_READ_BYTES, Arc::clone(&pools.small_reads)).await?;
             if !source.is_exceeded() {
-                return Some((outcome, source));
+                let outcome;
+                (outcome, source) = attempt(source, SMALL_READ_BYTES, Arc::clone(&pools.small_reads)).await?;
+                if !source.is_exceeded() {
+                    return Some((outcome, source));
+                }
             }
             attempt(source, RESPONSE_BYTES_MAX, Arc::clone(&pools.large_reads)).await
         };
