@@ -205,7 +205,9 @@ async fn a_deadlock_names_the_whole_circle() {
     let (one, two) = (wire.timestamp().await, wire.timestamp().await);
     acquire(wire, lock(wire, "a", one, 0).await).await;
     acquire(wire, lock(wire, "b", two, 0).await).await;
-    let (request, waiter) = (lock(wire, "b", one, 0).await, wire.clone());
+    // A wait for a primary key is reported only after a delay. If both were, either could be the one to close the circle.
+    let request = PessimisticLockRequest { primary_lock: "a".into(), ..lock(wire, "b", one, 0).await };
+    let waiter = wire.clone();
     // As a client does, it asks again when its wait is over.
     let waiting = tokio::spawn(async move {
         while acquire(&waiter, request.clone()).await.errors.first().is_some_and(|error| error.locked.is_some()) {}
