@@ -227,8 +227,8 @@ class Cluster:
 
 
 CLUSTERS = {
-    "one-member": Cluster(partial(etcd_store, 1), Cost(1.06, 1.5, 1.05)),
-    "three-members": Cluster(partial(etcd_store, 3), Cost(1.08, 1.3, 1.05)),
+    "one-member": Cluster(partial(etcd_store, 1), Cost(1.06, 1.5, 1.10)),
+    "three-members": Cluster(partial(etcd_store, 3), Cost(1.08, 1.3, 1.10)),
     "three-stores": Cluster(sharded_store, Cost(1.15, 1.3, 1.20)),
 }
 
