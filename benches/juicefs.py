@@ -74,7 +74,7 @@ class FileSystem:
         return [float(seconds) for seconds in re.findall(r"<([\d.]+)>$", log.read_text(), re.MULTILINE)]
 
     def write_dump(self, entries: int) -> Path:
-        """Writes a dump of a file system whose root directory has so many empty files."""
+        """Writes a dump of a file system whose root directory has this many empty files."""
         path = self.stores.directory / "dump.json"
         self.run("dump", self.url, str(path))
         dump = json.loads(path.read_text())

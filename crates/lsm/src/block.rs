@@ -17,7 +17,7 @@ const HANDLE_BYTES: usize = 12;
 const HEAD_BYTES_MAX: usize = 5;
 /// LZ4 needs at least one byte for this many bytes of content.
 const LZ4_RATIO_MAX: usize = 255;
-/// After so many blocks in a row that did not compress, compression is tried on only one in so many, until it succeeds.
+/// After this many blocks in a row that did not compress, compression is tried on only one in this many, until it succeeds.
 const COMPRESSION_PATIENCE: usize = 8;
 
 /// Where a block is in its table.

@@ -57,7 +57,7 @@ impl<R> Budgeted<R> {
         Budgeted { counts_versions: keys.any(|key| Some(key) == first || !seen.insert(key)), ..Budgeted::new(rows) }
     }
 
-    /// Begins another attempt, which may take so many bytes.
+    /// Begins another attempt, which may take this many bytes.
     pub fn restart(&mut self, bytes_max: usize) {
         self.spent.set(0);
         self.bytes_max = bytes_max;

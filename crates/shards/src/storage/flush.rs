@@ -8,7 +8,7 @@ use kontiki_lsm::{Error, FlushPart};
 use crate::lock::lock;
 use crate::storage::memtable::Memtable;
 
-/// Writes the rows of all parts, on at most so many threads including the caller's.
+/// Writes the rows of all parts, on at most this many threads including the caller's.
 pub fn write_parts(rows: &Memtable, parts: &mut [FlushPart], threads: usize) -> Result<(), Error> {
     let threads = threads.min(parts.len());
     let queue = Mutex::new(parts.iter_mut());

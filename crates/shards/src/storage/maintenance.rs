@@ -13,7 +13,7 @@ use crate::storage::room::Demand;
 const AMPLIFICATION: u64 = 6;
 /// Writers are slowed when compaction is so many checkpoints behind, and nearly stopped at the second number.
 const DEBT_CHECKPOINTS: (u64, u64) = (3, 10);
-/// A compaction writes at most about so many times the size of a partition.
+/// A compaction writes at most about this many times the size of a partition.
 const COMPACTION_PARTITIONS: u64 = 3;
 
 /// What the storage needs to know about the rest of the store to plan its work.

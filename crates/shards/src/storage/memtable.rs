@@ -235,7 +235,7 @@ impl Memtable {
         }
     }
 
-    /// Keys that divide the table into at most so many parts, with similar numbers of rows.
+    /// Keys that divide the table into at most this many parts, with similar numbers of rows.
     pub fn cuts(&self, parts: usize) -> Vec<Bytes> {
         let all = lock_shared(&self.0);
         let leaves_per_part = all.leaves.len().div_ceil(parts);

@@ -54,7 +54,7 @@ use crate::settings::Settings;
 const FORMAT: u8 = 2;
 /// One step of compaction reads up to twice as much.
 const PARTITION_BYTES_MAX: u64 = 32 << 20;
-/// A checkpoint of the usual size is written in so many parts, which can run in parallel.
+/// A checkpoint of the usual size is written in this many parts, which can run in parallel.
 const FLUSH_PARTS: u64 = 8;
 
 /// Counts the tables in memory. Each checkpoint saves one.
@@ -197,7 +197,7 @@ impl Storage {
         Ok((storage, next_area.is_none()))
     }
 
-    /// Lets checkpoints write on so many threads. Without this call, the storage starts no thread.
+    /// Lets checkpoints write on this many threads. Without this call, the storage starts no thread.
     pub fn set_flush_threads(&self, threads: usize) {
         self.flush_threads.store(threads, Relaxed);
     }

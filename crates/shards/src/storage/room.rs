@@ -76,7 +76,7 @@ impl Room {
         self.space().map_or(u64::MAX, |space| space.available + self.reserved.load(Relaxed))
     }
 
-    /// True if so many bytes could be written at the last review without touching the margin.
+    /// True if this many bytes could be written at the last review without touching the margin.
     pub fn has_spare(&self, bytes: u64) -> bool {
         self.space().is_none_or(|space| space.available.saturating_sub(margin_bytes(space.capacity)) >= bytes)
     }

@@ -25,7 +25,7 @@ const REPORTS_AFTER_DELETION: u32 = 10;
 /// A store is idle if it has taken so many reports to change this part of a checkpoint.
 const IDLE_REPORTS: u32 = 10;
 const IDLE_DIVISOR: u64 = 64;
-/// A store without threads, such as a simulated one, interleaves the phases of so many compactions.
+/// A store without threads, such as a simulated one, interleaves the phases of this many compactions.
 const INTERLEAVED_MAX: usize = 3;
 
 /// The compactions that have begun and not ended.

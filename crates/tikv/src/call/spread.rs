@@ -18,9 +18,9 @@ use crate::grpc::Frame;
 use crate::services;
 use crate::shared::{Method, Server, Share};
 
-/// A connection with so many open requests counts as busy.
+/// A connection with this many open requests counts as busy.
 const BUSY_REQUESTS: usize = 8;
-/// Up to so many commands that arrive together share a task, and so its wakeups.
+/// Up to this many commands that arrive together share a task, and so its wakeups.
 const COMMANDS_PER_TASK: usize = 8;
 
 /// True if the next request of a connection should run in another task.

@@ -10,7 +10,7 @@ use crate::remote::relay::Relay;
 const MODEST_BYTES: usize = 16 << 20;
 /// Limit for the open requests of a connection,
 const OPEN_MAX: usize = 8192;
-/// but each `BatchCommands` stream may always have so many.
+/// but each `BatchCommands` stream may always have this many.
 const OPEN_MIN: usize = 16;
 
 /// The part of a connection.
