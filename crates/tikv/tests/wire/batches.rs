@@ -87,7 +87,8 @@ async fn a_busy_connection_on_several_workers_gets_every_small_and_large_respons
     batches.receive(100).await;
     batches.send(0, (0..5000).map(|id| command(RAW_GET, &get(&context, (id % 100).to_string()))).collect());
     for (id, response) in batches.receive(5000).await.0 {
-        assert!(content::<RawGetResponse>(RAW_GET, &response).value == value(id % 100), "{id}");
+        let response: RawGetResponse = content(RAW_GET, &response);
+        assert!(response.value == value(id % 100), "{id}: {:?}", response.region_error);
     }
     let singles = (0..100).map(|id| wire.kv("RawGet", get(&context, id.to_string())));
     let responses: Vec<RawGetResponse> = futures_util::future::join_all(singles).await;

@@ -42,7 +42,8 @@ pub struct Served {
 
 impl Served {
     pub async fn start(stores: usize) -> Served {
-        Served::with(stores, LocalCluster::quick_settings()).await
+        // The tests do not retry, so a burst of requests must not split their range.
+        Served::with(stores, Settings { range_load: 0, ..LocalCluster::quick_settings() }).await
     }
 
     pub async fn with(stores: usize, settings: Settings) -> Served {

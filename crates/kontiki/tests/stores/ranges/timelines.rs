@@ -58,8 +58,10 @@ async fn a_range_deletion_in_a_full_keyspace_is_in_the_change_log() {
     until_saved(&cluster.terminal, &from, Timestamp::ZERO).await;
     let shop = keyspace(&cluster, "shop --quota 64KiB").await;
     commit(&shop, &[("kept", "1"), ("old/large", &"v".repeat(70_000))]).await;
+    // If an early probe succeeds, the later ones replace its value. A full keyspace allows that for small values.
+    let probe = format!("put --txn --keyspace shop old/probe {}", "v".repeat(5_000));
     wait_for(async || {
-        let output = cluster.terminal.run("simple", "put --txn --keyspace shop old/probe 1").await;
+        let output = cluster.terminal.run("simple", &probe).await;
         String::from_utf8_lossy(&output.stderr).contains("quota").then_some(()).ok_or(format!("{output:?}"))
     })
     .await;
