@@ -135,7 +135,13 @@ check_site() {
 # --- Tests ---
 
 # The README's command. It includes the data, commands and flags of all releases.
-check_tests() { cargo test --workspace --no-fail-fast; }
+check_tests() {
+    cargo test --workspace --no-fail-fast 2>&1 | tee "$logs/tests" && return
+    # CI services show only the end of a long log.
+    printf '\nThe failures again:\n'
+    sed -n '/^failures:$/,/^test result: /p' "$logs/tests" | grep -A 12 'panicked at' | cut -c 1-500
+    return 1
+}
 
 # The layering of the crates, the links in the manual, and the other rules for the source tree.
 check_source_tree() { passes cargo test --locked --quiet --package kontiki --test floor_plan --test feature_matrix; }
