@@ -8,7 +8,7 @@ use kontiki_health::{Remedy, State};
 use super::alarms::{self, FREE_SPACE};
 use super::duties::{self, Overdue};
 use super::facts::{Answer, Facts};
-use super::messages::{HISTORY_CONFLICT, MemberError};
+use super::messages::{HISTORY_CONFLICT, MemberError, NO_DIRECTORY};
 use super::names::Names;
 use super::observation::{alone, observation, sentence};
 use super::report::{Finding, Report, Role, Row, Subject, Weight};
@@ -557,6 +557,12 @@ fn own_words(rows: &[Row], answered: &BTreeMap<u64, &StatusResponse>, findings: 
                 MemberError::PeerTls(text) => {
                     Finding::problem("member-error", format!("{} reports: {text}", row.name), PEER_CERTIFICATES)
                 }
+                MemberError::Tenants(text) if text.starts_with(NO_DIRECTORY) => Finding::problem(
+                    "member-error",
+                    format!("{} cannot serve any tenant except the default one, because it {text}", row.name),
+                    "check the member's log. If replicas have diverged, do not delete any data, and follow \
+                     docs/etcd/runbooks/split-brain.md",
+                ),
                 MemberError::Tenants(text) => Finding::problem(
                     "member-error",
                     format!("{} {text}", row.name),

@@ -71,6 +71,8 @@ pub const DISK_FULL: &str = "kontiki: a disk of this member is full";
 
 /// Begins the errors about tenants.
 pub const TENANTS: &str = "kontiki: tenants: ";
+/// Follows [`TENANTS`] if the member serves only the default tenant.
+pub const NO_DIRECTORY: &str = "cannot read the tenant directory";
 
 /// One of the errors in the status of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

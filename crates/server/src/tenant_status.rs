@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kontiki_etcd_health::messages::{DISK_FULL, DISK_HANGS, TENANTS};
+use kontiki_etcd_health::messages::{DISK_FULL, DISK_HANGS, NO_DIRECTORY, TENANTS};
 use kontiki_etcd_health::tenants::{Moving, leaderless_error};
 use kontiki_store::Store;
 use kontiki_store::tenants::Host;
@@ -23,7 +23,7 @@ impl TenantStatus {
         let directory = host.directory_replica();
         let mut troubles = Vec::new();
         if let Some(why) = directory.trouble {
-            troubles.push(format!("{TENANTS}cannot read the tenant directory: {why}"));
+            troubles.push(format!("{TENANTS}{NO_DIRECTORY}: {why}"));
         }
         if figures.troubled > 0 {
             troubles.push(format!("{TENANTS}cannot serve {} of the tenants", figures.troubled));

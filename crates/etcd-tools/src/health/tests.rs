@@ -243,6 +243,15 @@ fn a_login_is_missing() {
 }
 
 #[test]
+fn a_member_with_a_diverged_tenant_directory_is_not_said_to_serve_tenants() {
+    let error = "kontiki: tenants: cannot read the tenant directory: the local replica has diverged";
+    let diverged = answer(3, |status| status.errors = vec![error.into()]);
+    let report = judge(&facts(vec![answer(1, |_| ()), answer(2, |_| ()), diverged]));
+    assert!(report.findings[0].what.starts_with("m3 cannot serve any tenant except the default one"));
+    assert!(report.findings[0].advice.contains("split-brain.md"));
+}
+
+#[test]
 fn lag_errors_versions_and_space() {
     let answers = vec![
         answer(1, |status| {
