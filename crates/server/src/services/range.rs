@@ -27,7 +27,7 @@ pub(crate) async fn range(server: &Server, request: rpc::RangeRequest) -> Result
     let began = Instant::now();
     let request = readable(server, request).await?;
     let reader = server.store.reader();
-    let (read, range) = server.turns.cold_reads.run(move || (reader.range(&request), request.range)).await?;
+    let (read, range) = server.short_read(move || (reader.range(&request), request.range)).await?;
     let (result, revision) = read.map_err(|failure| server.read_failed(failure))?;
     note(server, began, &range);
     Ok(convert::range_response(server.header(revision), result))

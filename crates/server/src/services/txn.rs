@@ -79,7 +79,7 @@ async fn read(
     let (at_once, request) = if short {
         reservation.take(server).await?;
         let reader = server.store.reader();
-        server.turns.cold_reads.run(move || (within_limit(reader.txn_read(&request)), request)).await?
+        server.short_read(move || (within_limit(reader.txn_read(&request)), request)).await?
     } else {
         (Ok(None), request)
     };

@@ -1,4 +1,4 @@
-//! Long reads, which run on background threads.
+//! Long or uncached reads, which run on background threads.
 
 use kontiki_kv::Failure;
 use kontiki_store::StoreError;
@@ -8,9 +8,21 @@ use tonic::Status;
 use super::Server;
 use super::memory::Reservation;
 use crate::errors;
-use crate::share::Lane;
+use crate::share::{Lane, current_lane};
 
 impl Server {
+    /// Runs a short read, on another thread if it is likely to wait for the disk.
+    pub(crate) fn short_read<T: Send + 'static>(
+        &self,
+        read: impl FnOnce() -> T + Send + 'static,
+    ) -> impl Future<Output = Result<T, Status>> {
+        self.turns.cold_reads.run(read, |time| {
+            if let Some(scope) = &self.tenant {
+                scope.share.spend_processor(current_lane(), time);
+            }
+        })
+    }
+
     /// Runs a long read on a thread that serves no requests.
     pub(crate) async fn apart<T: Send + 'static>(
         &self,

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use kontiki_store::{StoreError, block_if, measure_disk_waits};
 use tokio::sync::Semaphore;
@@ -33,10 +33,17 @@ impl ColdReads {
         ColdReads { handoffs: AtomicU32::new(0), threads: Arc::new(Semaphore::new(threads)) }
     }
 
-    /// Runs a short read of a call that shares its task with the connection's other calls.
-    pub async fn run<T: Send + 'static>(&self, read: impl FnOnce() -> T + Send + 'static) -> Result<T, Status> {
+    /// Runs a short read of a call that shares its task with the connection's other calls. `charge` gets the CPU time
+    /// that the read has taken outside this task.
+    pub async fn run<T: Send + 'static>(
+        &self,
+        read: impl FnOnce() -> T + Send + 'static,
+        charge: impl FnOnce(Duration),
+    ) -> Result<T, Status> {
         if self.is_cold() {
-            return Box::pin(self.hand_off(read)).await;
+            let (result, time) = Box::pin(self.hand_off(read)).await?;
+            charge(time);
+            return Ok(result);
         }
         Ok(self.run_here(read))
     }
@@ -58,13 +65,19 @@ impl ColdReads {
         result
     }
 
-    async fn hand_off<T: Send + 'static>(&self, read: impl FnOnce() -> T + Send + 'static) -> Result<T, Status> {
+    async fn hand_off<T: Send + 'static>(
+        &self,
+        read: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<(T, Duration), Status> {
         // The permit goes with the read, which continues even if the client does not wait for it.
         let permit = Arc::clone(&self.threads).acquire_owned().await;
-        let reading = tokio::task::spawn_blocking(move || (measure_disk_waits(read), permit));
-        let ((result, waited), _permit) = reading.await.map_err(|_| errors::store(StoreError::Stopped))?;
+        let reading = tokio::task::spawn_blocking(move || {
+            let began = Instant::now();
+            (measure_disk_waits(read), began.elapsed(), permit)
+        });
+        let ((result, waited), elapsed, _permit) = reading.await.map_err(|_| errors::store(StoreError::Stopped))?;
         self.note(waited);
-        Ok(result)
+        Ok((result, elapsed.saturating_sub(waited)))
     }
 
     fn note(&self, waited: Duration) {
@@ -87,10 +100,20 @@ mod tests {
     #[tokio::test]
     async fn reads_leave_the_task_after_a_wait_and_return_when_they_are_cached() {
         let reads = ColdReads::new(1);
-        let runs_here = async || reads.run(|| thread::current().id()).await.unwrap() == thread::current().id();
+        let runs_here = async || reads.run(|| thread::current().id(), drop).await.unwrap() == thread::current().id();
         assert!(runs_here().await);
         reads.note(2 * HANDOFF);
         assert_eq!([runs_here().await, runs_here().await, runs_here().await], [false, false, true]);
+    }
+
+    #[tokio::test]
+    async fn only_a_read_on_another_thread_is_charged_separately() {
+        let reads = ColdReads::new(1);
+        reads.run(|| (), |_| panic!("the task is metered")).await.unwrap();
+        reads.note(Duration::MAX);
+        let mut charged = Duration::ZERO;
+        reads.run(|| thread::sleep(Duration::from_millis(5)), |time| charged = time).await.unwrap();
+        assert!(charged >= Duration::from_millis(5));
     }
 
     #[tokio::test]
@@ -98,7 +121,7 @@ mod tests {
         let reads = ColdReads::new(1);
         reads.note(Duration::MAX);
         let (sender, receiver) = mpsc::channel();
-        let slow = reads.run(move || receiver.recv_timeout(Duration::from_secs(20)));
+        let slow = reads.run(move || receiver.recv_timeout(Duration::from_secs(20)), drop);
         let (read, _) = tokio::join!(biased; slow, async { sender.send(()) });
         assert_eq!(read.unwrap(), Ok(()));
     }
