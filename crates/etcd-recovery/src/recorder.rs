@@ -18,7 +18,7 @@ use crate::names::{RepositoryName, SegmentName};
 use crate::notes::Note;
 use crate::progress::FAILING_MAX;
 use crate::repository::Repository;
-use crate::segment::{self, Encoded, Record};
+use crate::segment;
 use crate::shared::{BackupState, Chosen, Duty, TICK};
 use crate::tail::Next;
 
@@ -177,7 +177,7 @@ impl<'s> Recorder<'s> {
             }
             Next::Missing(last, time) => {
                 match self.shared.past_records(self.at.saved + 1, last.min(end), time.min(end_time))? {
-                    Some(records) => (records.iter().map(Record::encoded).collect::<Vec<Encoded>>(), true),
+                    Some(records) => (records, true),
                     None => {
                         let problem = BackupError::ChangesCompacted(self.at.saved);
                         self.shared.failed("there is a gap in the change log; taking a new backup", &problem);

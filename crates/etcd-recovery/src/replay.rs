@@ -9,7 +9,7 @@ use crate::names::SegmentName;
 use crate::notes::Note;
 use crate::plan::{Chain, Target};
 use crate::repository::Repository;
-use crate::segment::{self, Record};
+use crate::segment::{self, Draft, Record};
 use kontiki_backups::time;
 use kontiki_kv::Reader;
 use kontiki_store::RecordedChange;
@@ -132,7 +132,7 @@ impl<'c> Changes<'c> {
         {
             return Ok(());
         }
-        match Record::of_history(state, base.revision, base.revision, 0)? {
+        match Draft::of_history(state, base.revision, base.revision)? {
             Some(own) if own[0].fingerprint() != record.fingerprint() => Err(BackupError::ForeignChanges(base.number)),
             Some(_) | None => Ok(()),
         }

@@ -1,13 +1,14 @@
 //! A segment is a file with the changes of consecutive revisions. `docs/internals/formats/backups.md` describes its bytes.
 
-use std::collections::BTreeSet;
+mod draft;
 
 use bytes::Bytes;
-use kontiki_kv::{Event, EventKind, Failure, KeyValue, KvError, Reader};
+use kontiki_kv::{Event, EventKind, KeyValue};
 use kontiki_store::RecordedRevision;
 use prost::Message;
 use sha2::{Digest, Sha256};
 
+pub use self::draft::Draft;
 use crate::error::{BackupError, SegmentError};
 use crate::names::{SegmentName, Timeline};
 use crate::notes::{Found, Lease, Note};
@@ -82,39 +83,6 @@ pub struct Encoded {
 }
 
 impl Record {
-    /// The records for events of whole revisions. The leases are looked up in `reader`.
-    pub fn all_of(events: &[&Event], reader: &Reader, time: u64, is_late: bool) -> Vec<Record> {
-        let compacted = reader.compacted().max(0);
-        let change = |event: &&Event| {
-            let KeyValue { key, value, create_revision, version, lease, .. } = event.kv.clone();
-            Change { key, value, create_revision, version, lease }
-        };
-        let record = |events: &[&Event]| {
-            let ids: BTreeSet<i64> = events.iter().map(|event| event.kv.lease).filter(|id| *id != 0).collect();
-            let leases = ids.into_iter().map(|id| Lease { id, ttl: reader.lease(id).ok().flatten() }).collect();
-            let revision = events[0].kv.mod_revision;
-            let changes = events.iter().map(change).collect();
-            Record { revision, time, is_late, changes, leases, compacted, ..Record::default() }
-        };
-        events.chunk_by(|one, next| one.kv.mod_revision == next.kv.mod_revision).map(record).collect()
-    }
-
-    /// Revisions from a state's MVCC history, for at most one segment. None if the first one is no longer there.
-    pub fn of_history(reader: &Reader, first: i64, last: i64, time: u64) -> Result<Option<Vec<Record>>, KvError> {
-        let page = match reader.events(first, usize::try_from(last - first + 1).unwrap_or(1), SEGMENT_BYTES) {
-            Ok(page) => page,
-            Err(Failure::Operation(_)) => return Ok(None),
-            Err(Failure::Storage(error)) => return Err(error),
-        };
-        let events: Vec<&Event> = page.events.iter().collect();
-        let records = Record::all_of(&events, reader, time, true);
-        // A compaction may have removed some changes of its own revision.
-        let is_whole = first > reader.compacted()
-            && !records.is_empty()
-            && records.iter().zip(first..).all(|(record, revision)| record.revision == revision);
-        Ok(is_whole.then_some(records))
-    }
-
     /// By how much it changes the number of keys.
     pub fn growth(&self) -> i64 {
         self.changes.iter().map(|change| i64::from(change.version == 1) - i64::from(change.version == 0)).sum()
@@ -132,8 +100,9 @@ impl Record {
 
     /// A digest of its changes, which does not depend on who recorded them and when.
     pub fn fingerprint(&self) -> String {
-        let bare = Record { revision: self.revision, changes: self.changes.clone(), ..Record::default() };
-        Sha256::digest(bare.encode_to_vec()).iter().map(|byte| format!("{byte:02x}")).collect()
+        let mut draft = Draft::new(self.revision);
+        self.changes.iter().for_each(|change| draft.push(change));
+        draft.fingerprint()
     }
 
     /// The form that a restore needs.
@@ -197,7 +166,11 @@ pub fn write_notes(
 /// Writes a file and reads it back.
 fn write_file(repository: &Repository, name: SegmentName, records: Vec<Bytes>) -> Result<SegmentName, BackupError> {
     let body = Body { cluster: repository.name.cluster, timeline: name.timeline.to_string(), records };
-    let mut file = [&MAGIC[..], &FORMAT.to_be_bytes(), &body.encode_to_vec()].concat();
+    // One revision can take hundreds of megabytes, so few copies of it may exist at a time.
+    let mut file = [&MAGIC[..], &FORMAT.to_be_bytes()].concat();
+    file.reserve_exact(body.encoded_len() + Sha256::output_size());
+    body.encode_raw(&mut file);
+    drop(body);
     file.extend_from_slice(&Sha256::digest(&file));
     let path = repository.segment_path(&name);
     repository.destination.write(&path, &file)?;

@@ -15,7 +15,7 @@ use crate::names::Timeline;
 use crate::notes::Journal;
 use crate::progress::Progress;
 use crate::repository::Repository;
-use crate::segment::Record;
+use crate::segment::{Draft, Encoded, Record};
 use crate::tail::Tail;
 
 /// How often the threads look for work.
@@ -178,9 +178,10 @@ impl BackupState {
     }
 
     /// Revisions that the member still has, for at most one segment. None if the first one is compacted.
-    pub fn past_records(&self, first: i64, last: i64, time: u64) -> Result<Option<Vec<Record>>, BackupError> {
-        Ok(Record::of_history(&self.store.reader(), first, last, time)
-            .inspect_err(|error| self.store.read_failed(error))?)
+    pub fn past_records(&self, first: i64, last: i64, time: u64) -> Result<Option<Vec<Encoded>>, BackupError> {
+        let reader = self.store.reader();
+        let drafts = Draft::of_history(&reader, first, last).inspect_err(|error| self.store.read_failed(error))?;
+        Ok(drafts.map(|drafts| drafts.into_iter().map(|draft| draft.finish(&reader, time, true)).collect()))
     }
 
     /// The fingerprint of a revision, unless it is compacted.
@@ -188,7 +189,8 @@ impl BackupState {
         if revision == 1 {
             return Ok(Some(Record::default().fingerprint())); // every cluster begins with it, and it has no changes
         }
-        Ok(self.past_records(revision, revision, 0)?.map(|records| records[0].fingerprint()))
+        let drafts = Draft::of_history(&self.store.reader(), revision, revision);
+        Ok(drafts.inspect_err(|error| self.store.read_failed(error))?.map(|drafts| drafts[0].fingerprint()))
     }
 
     /// True when the member stops.

@@ -5,15 +5,15 @@ use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use kontiki_backups::Host;
-use kontiki_kv::{Event, KeyRange, Reader};
-use kontiki_store::{Store, WatchCreate, WatchKind, WatchStream, block_if};
+use kontiki_kv::{KeyRange, Reader};
+use kontiki_store::{Store, WatchCreate, WatchKind, WatchStream};
 
-use crate::segment::{Encoded, Record, SEGMENT_BYTES};
+use crate::segment::{Draft, Encoded, SEGMENT_BYTES};
 
 /// The memory for a record, besides its bytes.
 const OVERHEAD: usize = 96;
-/// Encoding more events would delay the other tasks of the thread.
-const MANY_EVENTS: usize = 65_536;
+/// Reading more of the MVCC history at a time would delay the other tasks of the thread.
+const READ_BYTES: usize = 256 << 10;
 
 /// Consecutive records.
 #[derive(Debug)]
@@ -118,20 +118,25 @@ impl Tail {
         &self,
         mut stream: WatchStream,
         reader: impl Fn() -> Option<Reader>,
-        is_late: impl Fn() -> bool,
+        is_late: impl Fn() -> bool + Sync,
     ) {
+        let keep = |drafts: Vec<Draft>, reader: &Reader, time: u64| {
+            let is_late = is_late();
+            drafts.into_iter().for_each(|draft| self.push(draft.finish(reader, time, is_late)));
+        };
+        let read_history = |reader: &Reader, first: i64| {
+            // In this order, every revision was made before the time, which excludes the duration of a large read.
+            let last = reader.revision();
+            let time = self.host.time_of_day_ms();
+            let (drafts, next) = Draft::read(reader, first..=last, READ_BYTES)?;
+            keep(drafts, reader, time);
+            Ok(next)
+        };
         loop {
-            match stream.next().await.kind {
+            match stream.next_or_read(read_history).await.kind {
                 WatchKind::Events(events) => {
-                    let time = self.host.time_of_day_ms();
                     let Some(reader) = reader() else { break };
-                    let is_late = is_late();
-                    block_if(events.len() > MANY_EVENTS, move || {
-                        let events: Vec<&Event> = events.iter().map(|event| &**event).collect();
-                        for record in Record::all_of(&events, &reader, time, is_late) {
-                            self.push(record.encoded());
-                        }
-                    });
+                    keep(Draft::all_of(events.iter().map(|event| &**event)), &reader, self.host.time_of_day_ms());
                     tokio::task::yield_now().await;
                 }
                 WatchKind::Created | WatchKind::Progress => {}

@@ -175,6 +175,22 @@ impl Reader {
         events::events(self.pin().moment(), from_revision, revisions_max, bytes_max, changes_max)
     }
 
+    /// Passes the events of some revisions to `visit`, without their previous values. This needs little memory, however
+    /// large a revision is. It stops early after the revision that reaches `bytes_max`, and before any revision but the
+    /// first that has more than `changes_max` events. Returns the revision at which to continue.
+    ///
+    /// # Errors
+    /// As [`Reader::events`]. A part of a revision may have been visited by then.
+    pub fn visit_events(
+        &self,
+        revisions: std::ops::RangeInclusive<i64>,
+        bytes_max: usize,
+        changes_max: u32,
+        mut visit: impl FnMut(Event),
+    ) -> Result<i64, Failure> {
+        events::visit_events(self.pin().moment(), revisions, bytes_max, changes_max, &mut visit)
+    }
+
     /// True if a revision that is not compacted has more than this many events.
     ///
     /// # Errors

@@ -121,7 +121,9 @@ pub use snapshot_file::{
 pub use start::{MemberParts, Opened, open};
 pub use status::{Conflict, HISTORY_CONFLICT, HistogramSnapshot, Leadership, PeerStatistics, Statistics, Status};
 pub use store::{Caller, ChangeAuth, DowngradeAction, FEATURE_LEVEL, LeaseTimeToLive, MemberChanged, Store};
-pub use watch::{SharedEvent, WatchBacklog, WatchBounds, WatchCreate, WatchKind, WatchResponse, WatchStream};
+pub use watch::{
+    LARGE_REVISION_EVENTS, SharedEvent, WatchBacklog, WatchBounds, WatchCreate, WatchKind, WatchResponse, WatchStream,
+};
 
 /// Compiles the example in the README.
 #[cfg(doctest)]

@@ -1,6 +1,7 @@
 //! History as events, for watches that start in the past.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 
@@ -70,6 +71,38 @@ pub(crate) fn events(
         page.events.push(event);
     }
     Ok(page)
+}
+
+/// Passes on the events of whole revisions one at a time, and returns the first revision that it has left out.
+pub(crate) fn visit_events(
+    moment: Moment<'_>,
+    revisions: RangeInclusive<i64>,
+    bytes_max: usize,
+    changes_max: u32,
+    visit: &mut dyn FnMut(Event),
+) -> Result<i64, Failure> {
+    let first = *revisions.start();
+    if first < moment.compacted {
+        return Err(OperationError::Compacted.into());
+    }
+    let last = moment.revision.min(*revisions.end());
+    let mut changes = Changes::from(moment.view, first);
+    let mut current = first;
+    let mut bytes = 0;
+    while let Some(Written { key, version, .. }) = changes.next()? {
+        let revision = version.place.0;
+        if revision > last {
+            break;
+        }
+        if revision != current && (bytes >= bytes_max || moment.view.written_at((revision, changes_max))?.is_some()) {
+            return Ok(revision);
+        }
+        current = revision;
+        let event = versions::open(&moment.view.base, &version, true)?.event(key);
+        bytes += size(&event.kv);
+        visit(event);
+    }
+    Ok(first.max(last.saturating_add(1)))
 }
 
 /// The events of a revision for the keys of a range. They are found by their keys, so the other changes of the revision

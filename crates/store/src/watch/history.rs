@@ -17,7 +17,7 @@ use super::{SharedEvent, WatchFilter};
 const PAGE_REVISIONS: i64 = if cfg!(test) { 9 } else { 1_000 };
 const PAGE_BYTES: usize = 1 << 20;
 /// A revision with more events is read as a whole only for watches that want this many of them.
-const LARGE: u32 = if cfg!(test) { 4 } else { 65_536 };
+const LARGE: u32 = if cfg!(test) { 4 } else { super::LARGE_REVISION_EVENTS };
 /// Most pages that are kept.
 const PAGES_MAX: usize = if cfg!(test) { 16 } else { 32 };
 /// Most pages in one response. Watches that take turns are this far apart, and each advances this far in its turn, so
@@ -32,14 +32,23 @@ const KEPT_BYTES_MAX: usize = 32 << 20;
 /// revisions share them.
 const MANY: usize = if cfg!(test) { 3 } else { 16 };
 
+/// What a page has of its revisions.
+#[derive(Debug, PartialEq, Eq)]
+enum Content {
+    All,
+    /// The events for these keys.
+    Only(Span),
+    /// All events, without the previous values. After a large deletion, those values can be most of the database.
+    WithoutPrevious,
+}
+
 /// Some complete revisions of the history.
 #[derive(Debug)]
 pub struct Page {
     first: i64,
     /// The first revision after this page.
     pub next_revision: i64,
-    /// The keys whose events the page has. None for all.
-    only: Option<Span>,
+    content: Content,
     events: Vec<SharedEvent>,
     /// Positions of the events, sorted by key and then by revision.
     by_key: Vec<u32>,
@@ -50,7 +59,15 @@ impl Page {
     fn new(first: i64, next_revision: i64, events: Vec<SharedEvent>) -> Page {
         let mut by_key: Vec<u32> = (0..u32::try_from(events.len()).unwrap_or(u32::MAX)).collect();
         by_key.sort_by(|&one, &other| events[one as usize].kv.key.cmp(&events[other as usize].kv.key));
-        Page { first, next_revision, only: None, bytes: weight(&events), events, by_key }
+        Page { first, next_revision, content: Content::All, bytes: weight(&events), events, by_key }
+    }
+
+    fn is_enough_for(&self, filter: &WatchFilter) -> bool {
+        match &self.content {
+            Content::All => true,
+            Content::Only(span) => *span == filter.span,
+            Content::WithoutPrevious => !filter.prev_kv,
+        }
     }
 
     /// The events for a watch, beginning at a revision, in order.
@@ -133,7 +150,7 @@ impl History {
                 None if has_read || next > from && reader.revision() - next < PAGE_REVISIONS => break,
                 None => {
                     has_read = true;
-                    self.page_for(reader, &filter.span, next, lagging)?
+                    self.page_for(reader, filter, next, lagging)?
                 }
             };
             events.extend(page.select(filter, next));
@@ -155,23 +172,37 @@ impl History {
 
     /// A page in memory that has all events of this revision.
     fn kept(&self, revision: i64) -> Option<Arc<Page>> {
-        let covers = |page: &&Arc<Page>| page.only.is_none() && (page.first..page.next_revision).contains(&revision);
+        let covers =
+            |page: &&Arc<Page>| page.content == Content::All && (page.first..page.next_revision).contains(&revision);
         self.pages().iter().rev().find(covers).cloned()
     }
 
-    /// As [`History::page`], but the page may have only the events for these keys.
+    /// As [`History::page`], but the page may have only what this watch needs.
     ///
     /// # Errors
     /// As [`History::page`].
-    pub fn page_for(&self, reader: &Reader, span: &Span, from: i64, lagging: usize) -> Result<Arc<Page>, Failure> {
+    pub fn page_for(
+        &self,
+        reader: &Reader,
+        filter: &WatchFilter,
+        from: i64,
+        lagging: usize,
+    ) -> Result<Arc<Page>, Failure> {
         if from > reader.compacted() && reader.has_more_events(from, LARGE)? {
-            let fits = |page: &&Arc<Page>| page.first == from && page.only.as_ref().is_none_or(|only| only == span);
+            let fits = |page: &&Arc<Page>| page.first == from && page.is_enough_for(filter);
             if let Some(page) = self.pages().iter().find(fits) {
                 return Ok(Arc::clone(page));
             }
-            if let Some(events) = reader.events_in_range(from, &span.range(), LARGE as usize)? {
+            if let Some(events) = reader.events_in_range(from, &filter.span.range(), LARGE as usize)? {
                 let mut page = Page::new(from, from + 1, events.into_iter().map(SharedEvent::from).collect());
-                page.only = Some(span.clone());
+                page.content = Content::Only(filter.span.clone());
+                return Ok(self.keep(page));
+            }
+            if !filter.prev_kv {
+                let mut events = Vec::new();
+                let next = reader.visit_events(from..=from, PAGE_BYTES, LARGE, |event| events.push(event.into()))?;
+                let mut page = Page::new(from, next, events);
+                page.content = Content::WithoutPrevious;
                 return Ok(self.keep(page));
             }
         }
@@ -305,12 +336,17 @@ mod tests {
             .apply(8, 1, &Command::DeleteRange(kontiki_kv::DeleteRangeRequest { range, prev_kv: false }))
             .unwrap();
         let read = |key, range_end, from| {
-            let page = history.page_for(&kv.reader(), &filter(key, range_end).span, from, 1).unwrap();
+            let page = history.page_for(&kv.reader(), &filter(key, range_end), from, 1).unwrap();
             (page.events.len(), page.next_revision)
         };
         assert_eq!([8, 9, 10].map(|revision| history.is_large(&kv.reader(), revision)), [false, true, false]);
         assert_eq!(read("k3", "", 7), (2, 9), "the page before it ends there");
         assert_eq!([read("other", "", 9), read("k3", "k5", 9), read("k", "l", 9)], [(0, 10), (2, 10), (7, 10)]);
+        for prev_kv in [false, true] {
+            let filter = WatchFilter { prev_kv, ..filter("k", "l") };
+            let events = history.events_for(&kv.reader(), &filter, 9, 1).unwrap().events;
+            assert_eq!(events.iter().map(|event| event.prev_kv.is_some()).collect::<Vec<_>>(), [prev_kv; 7]);
+        }
     }
 
     #[test]

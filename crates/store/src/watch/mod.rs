@@ -80,6 +80,9 @@ pub enum WatchKind {
     },
 }
 
+/// A watch reads a revision with more events than this on a thread that may block.
+pub const LARGE_REVISION_EVENTS: u32 = 65_536;
+
 /// Which events a watch receives.
 #[derive(Clone, Debug)]
 pub(crate) struct WatchFilter {

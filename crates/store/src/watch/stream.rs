@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_kv::{Failure, KvError, OperationError};
+use kontiki_kv::{Failure, KvError, OperationError, Reader};
 use kontiki_raft::planted::planted;
 use kontiki_world::{Clock, before};
 
@@ -28,6 +28,9 @@ const WATCHES_MAX: usize = 10_000;
 const STEPS_PER_TURN: usize = 64;
 /// This many events count as one more watch.
 const EVENTS_PER_STEP: usize = 16;
+
+/// Reads the history from a revision on, and returns the revision at which to continue.
+type ReadHistory<'r> = &'r (dyn Fn(&Reader, i64) -> Result<i64, Failure> + Sync);
 
 /// A watch that reads the storage.
 #[derive(Debug)]
@@ -282,6 +285,18 @@ impl WatchStream {
 
     /// Waits for the next response. Nothing is lost if the future is dropped.
     pub async fn next(&mut self) -> WatchResponse {
+        self.next_with(None).await
+    }
+
+    /// As [`WatchStream::next`], for a stream with one watch whose owner reads the history itself, so that a large
+    /// revision need not be in memory as events. Whenever the watch is behind, `read` is called with the next revision.
+    /// It must handle whole revisions, and return the first one that it has left out. After an error, it must have
+    /// handled none.
+    pub async fn next_or_read(&mut self, read: impl Fn(&Reader, i64) -> Result<i64, Failure> + Sync) -> WatchResponse {
+        self.next_with(Some(&read)).await
+    }
+
+    async fn next_with(&mut self, read: Option<ReadHistory<'_>>) -> WatchResponse {
         loop {
             if let Some(response) = self.try_next() {
                 return response;
@@ -295,13 +310,15 @@ impl WatchStream {
                 let is_large = self
                     .next_unsynced()
                     .is_some_and(|id| self.hub.history.is_large(&self.current.get(), self.unsynced[&id].next));
-                let turn = is_large.then(|| Arc::clone(&self.hub.history.large_read).try_lock_owned());
+                // An owner that reads the history itself needs little memory, and must not wait for clients.
+                let turn =
+                    (is_large && read.is_none()).then(|| Arc::clone(&self.hub.history.large_read).try_lock_owned());
                 // A stream must not queue for the lock. If its client is slow, it may not be polled when its turn comes.
                 if matches!(turn, Some(Err(_))) {
                     before(&*self.clock, self.clock.now() + LARGE_READ_RETRY, self.queue.filled()).await;
                     continue;
                 }
-                match block_if(is_large, || self.read_page()) {
+                match block_if(is_large, || self.read_page(read)) {
                     Some(response) => return response,
                     None => continue,
                 }
@@ -331,7 +348,7 @@ impl WatchStream {
     }
 
     /// Reads a page of the history for one of the unsynced watches, or finds that it has caught up.
-    fn read_page(&mut self) -> Option<WatchResponse> {
+    fn read_page(&mut self, read: Option<ReadHistory<'_>>) -> Option<WatchResponse> {
         let watch_id = self.next_unsynced()?;
         self.turn = watch_id;
         let readers = self.current.replacements();
@@ -342,7 +359,12 @@ impl WatchStream {
             self.caught_up();
             return None;
         }
-        match self.hub.history.events_for(&reader, &watch.filter, watch.next, self.hub.lagging()) {
+        let handled = |next_revision| Selected { events: Vec::new(), next_revision, has_read: true };
+        let selected = match read {
+            Some(read) => read(&reader, watch.next).map(handled),
+            None => self.hub.history.events_for(&reader, &watch.filter, watch.next, self.hub.lagging()),
+        };
+        match selected {
             Ok(Selected { events, next_revision, has_read }) => {
                 watch.next = next_revision;
                 self.steps_left =

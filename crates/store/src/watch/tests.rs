@@ -191,3 +191,37 @@ async fn events_behind_a_progress_are_not_joined_to_those_before_it() {
     });
     assert_eq!(told.collect::<Vec<_>>(), [2, 2, 3], "what is told never goes back");
 }
+
+#[tokio::test]
+async fn an_owner_that_reads_the_history_gets_each_revision_once() {
+    let mut world = World::new();
+    (0..5).for_each(|_| world.put());
+    world.watch(2);
+    assert_eq!(world.stream.next().await.kind, WatchKind::Created);
+    let seen = std::sync::Mutex::new(Vec::new());
+    world.stream.request_progress();
+    let response = world.stream.next_or_read(|reader, first| {
+        reader.visit_events(first..=first + 1, usize::MAX, 4, |event| seen.lock().unwrap().push(event.kv.mod_revision))
+    });
+    assert_eq!(response.await.kind, WatchKind::Progress);
+    assert_eq!(*seen.lock().unwrap(), [2, 3, 4, 5, 6]);
+    world.put();
+    assert_eq!(world.until_progress().await, (vec![7], 7));
+}
+
+#[tokio::test]
+async fn a_stream_that_is_no_longer_polled_does_not_keep_others_from_a_large_revision() {
+    let mut world = World::new();
+    for number in 0..7 {
+        world.apply(&Command::Put(PutRequest { key: format!("k{number}").into(), ..PutRequest::default() }));
+    }
+    let range = KeyRange { key: "k".into(), range_end: "l".into() };
+    world.apply(&Command::DeleteRange(kontiki_kv::DeleteRangeRequest { range, prev_kv: false }));
+    world.watch(9);
+    assert_eq!(world.stream.next().await.kind, WatchKind::Created);
+    let turn = world.link.hub.history.large_read.lock().await;
+    let mut stalled = std::pin::pin!(world.stream.next());
+    assert!(tokio::time::timeout(Duration::from_millis(30), &mut stalled).await.is_err());
+    drop(turn);
+    assert!(world.link.hub.history.large_read.try_lock().is_ok());
+}
