@@ -51,7 +51,7 @@ impl<'s> RevisionWriter<'s> {
         if deleted {
             self.write(&kv.key, &prefix, StoredVersion::new(place, record::tombstone()), in_file, (attached, 0));
             if previous.is_some() {
-                self.state.fences.deleted(&kv.key);
+                self.state.fences.deleted(&kv.key, self.main);
             }
             return Ok(previous.is_some());
         }
@@ -201,7 +201,7 @@ impl<'s> RevisionWriter<'s> {
         let prefix = key::prefix(&key);
         let deletion = StoredVersion::new((self.main, self.sub), record::tombstone());
         self.write(&key, &prefix, deletion, in_file, (version.lease, 0));
-        self.state.fences.deleted(&key);
+        self.state.fences.deleted(&key, self.main);
         let kv = KeyValue { key, mod_revision: self.main, ..KeyValue::default() };
         self.record_change(EventKind::Delete, &prefix, kv, version)
     }

@@ -8,11 +8,14 @@
 //! member, and never shows in a response.
 
 mod clearing;
+mod cut;
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
+use self::clearing::RETAINED_EVERY;
+use self::cut::Cut;
 use crate::error::KvError;
 use crate::read::key_scan::{self, KeyScan};
 use crate::read::row_scan::RowScan;
@@ -52,6 +55,8 @@ struct Oversize {
 #[derive(Clone, Debug, Default)]
 struct Block {
     live: u32,
+    /// About how many deleted keys a scan of the block has to pass. This is not saved.
+    deleted: u16,
     dirty: bool,
 }
 
@@ -91,7 +96,7 @@ impl Fences {
         let mut blocks = BTreeMap::from([(Box::<[u8]>::default(), Block::default())]);
         for row in RowScan::all(view, Table::Fences) {
             let (fence, row) = row?;
-            blocks.insert(fence, Block { live: decode_live(&row)?, dirty: false });
+            blocks.insert(fence, Block { live: decode_live(&row)?, deleted: 0, dirty: false });
         }
         // The file does not say when a block was emptied, so this assumes the latest possible revision.
         let empty = blocks.iter().filter(|(fence, block)| block.live == 0 && !fence.is_empty());
@@ -106,18 +111,19 @@ impl Fences {
 
     /// Counts a new key.
     pub(crate) fn created(&mut self, key: &[u8]) {
-        let live = self.change(key, |live| live + 1);
+        let live = self.change(key, |live| live + 1).live;
         if live == LIVE_MAX + 1 {
             let fence = self.fence_of(key);
             self.oversize.push(Oversize { fence, key: key.into() });
         }
     }
 
-    /// Counts a deleted key.
-    pub(crate) fn deleted(&mut self, key: &[u8]) {
-        let live = self.change(key, |live| live.checked_sub(1).expect("a live key is counted in its block"));
-        if live < LIVE_MIN {
-            self.join(key);
+    /// Counts a key that was deleted in this revision.
+    pub(crate) fn deleted(&mut self, key: &[u8], revision: i64) {
+        let block = self.change(key, |live| live.checked_sub(1).expect("a live key is counted in its block"));
+        block.deleted = block.deleted.saturating_add(1);
+        if block.live < LIVE_MIN {
+            self.join(key, revision);
         }
     }
 
@@ -166,7 +172,7 @@ impl Fences {
         changes
     }
 
-    fn change(&mut self, key: &[u8], change: impl FnOnce(u32) -> u32) -> u32 {
+    fn change(&mut self, key: &[u8], change: impl FnOnce(u32) -> u32) -> &mut Block {
         let (fence, block) = Arc::make_mut(&mut self.blocks)
             .range_mut::<[u8], _>((Bound::Unbounded, Bound::Included(key)))
             .next_back()
@@ -176,7 +182,7 @@ impl Fences {
             block.dirty = true;
             self.dirty.push(fence.clone());
         }
-        block.live
+        block
     }
 
     fn fence_of(&self, key: &[u8]) -> Box<[u8]> {
@@ -184,21 +190,32 @@ impl Fences {
         before.next_back().map(|(fence, _)| fence.clone()).unwrap_or_default()
     }
 
-    /// Joins the block of a key to the one before it.
-    fn join(&mut self, key: &[u8]) {
+    /// Joins the block of a key to the one before it, unless the result would have many deleted keys.
+    fn join(&mut self, key: &[u8], revision: i64) {
         let mut before = self.blocks.range::<[u8], _>((Bound::Unbounded, Bound::Included(key))).rev();
-        let (Some((fence, block)), Some((_, previous))) = (before.next(), before.next()) else { return };
+        let (Some((fence, block)), Some((previous_fence, previous))) = (before.next(), before.next()) else { return };
+        // The deleted keys end up behind one of these fences, so it has to outlast them.
+        for fence in [fence, previous_fence] {
+            if let Some(retained_for) = self.retained.get_mut(fence) {
+                *retained_for = revision;
+            }
+        }
         if block.live + previous.live > LIVE_MAX / 2 || self.retained.contains_key(fence) {
+            return;
+        }
+        let deleted = block.deleted.saturating_add(previous.deleted);
+        if u32::from(deleted) > RETAINED_EVERY {
+            self.retained.insert(fence.clone(), revision);
             return;
         }
         let (fence, live) = (fence.clone(), block.live);
         Arc::make_mut(&mut self.blocks).remove(&fence);
-        self.change(&fence, |previous| previous + live); // the fence, taken as a key, is now in the previous block
+        // The fence, taken as a key, is now in the previous block.
+        self.change(&fence, |previous| previous + live).deleted = deleted;
         self.removed.push(fence);
     }
 
-    /// Splits a block in the middle. If the key that was created last is the last one of the block, the block is split
-    /// before that key, so that keys that are created in order leave full blocks.
+    /// Splits a block. `key` was created last.
     fn split(&mut self, view: &View, at: i64, fence: Box<[u8]>, key: &[u8]) -> Result<(), KvError> {
         let Some(block) = self.blocks.get(&fence).filter(|block| block.live > LIVE_MAX) else {
             return Ok(()); // it was joined or has shrunk since
@@ -207,18 +224,11 @@ impl Fences {
         let next = self.blocks.range::<[u8], _>((Bound::Excluded(&fence[..]), Bound::Unbounded)).next();
         let to = next.map(|(next, _)| key::prefix(next));
         let from = if fence.is_empty() { Vec::new() } else { key::prefix(&fence) };
-        let mut scan = KeyScan::new(view, &from, to, at, live as usize, false);
-        let (mut middle, mut last, mut rank) = (Vec::new(), Vec::new(), 0);
-        while let Some((prefix, _)) = scan.next()? {
-            if rank == live / 2 {
-                middle = key::user_key(prefix);
-            }
-            last.clear();
-            last.extend_from_slice(prefix);
-            rank += 1;
+        let scan = KeyScan::new(view, &from, to, at, live as usize, false).with_deleted();
+        let Cut { fence: new, kept, is_retained } = Cut::find(scan, live, key)?;
+        if is_retained {
+            self.retained.insert(new.clone().into(), at);
         }
-        assert_eq!(rank, live, "a block's count is the number of live keys between its fences");
-        let (new, kept) = if key::user_key(&last) == key { (key.to_vec(), live - 1) } else { (middle, live / 2) };
         self.change(&fence, |_| kept);
         // After a large transaction, both halves can still be too large, and no later key would make them split.
         if live - kept > LIVE_MAX {
@@ -228,7 +238,7 @@ impl Fences {
             self.oversize.push(Oversize { fence, key: Box::default() });
         }
         self.dirty.push(new.clone().into());
-        Arc::make_mut(&mut self.blocks).insert(new.into(), Block { live: live - kept, dirty: true });
+        Arc::make_mut(&mut self.blocks).insert(new.into(), Block { live: live - kept, deleted: 0, dirty: true });
         Ok(())
     }
 }

@@ -158,6 +158,15 @@ impl Members {
             assert_eq!(self.tested.range(&read), self.plain.range(&read), "{read:?}");
             assert_eq!(operation(tested.hash_kv(revision)), operation(plain.hash_kv(revision)));
             assert_eq!(operation(tested.events(revision, 3, 1 << 20)), operation(plain.events(revision, 3, 1 << 20)));
+            let mut visited = Vec::new();
+            let next = tested.visit_events(revision..=i64::MAX, usize::MAX, 20, |event| visited.push(event));
+            let listed = plain.events_before_large(revision, usize::MAX, usize::MAX, 20).map(|mut page| {
+                page.events.iter_mut().for_each(|event| event.prev_kv = None);
+                (page.events, page.next_revision)
+            });
+            if revision > plain.compacted().max(1) {
+                assert_eq!(operation(next.map(|next| (visited, next))), operation(listed));
+            }
             let in_range = |reader: &Reader| reader.events_in_range(revision, &read.range, 1_000).unwrap();
             assert_eq!(in_range(&tested), in_range(&plain), "{read:?}");
             if revision > plain.compacted() {
@@ -243,6 +252,31 @@ fn later_writes_do_not_visit_the_deleted_keys_and_compaction_removes_their_fence
     machine.put("a", "v");
     machine.checkpoint();
     assert!(machine.rows("fences") < 15);
+}
+
+#[test]
+fn later_writes_do_not_visit_keys_that_were_deleted_one_by_one() {
+    let mut machine = filled(3_000);
+    machine.must(&Command::LeaseRevoke { id: 7 });
+    let mut machine = machine.crash_after_checkpoint();
+    for number in 10..40 {
+        apply_briefly(&mut machine, &put(&format!("a/{number}"), "v"));
+        apply_briefly(&mut machine, &put(&format!("z/{}", 99 - number), "v"));
+    }
+    assert_eq!(apply_briefly(&mut machine, &delete("k", "l")).events.len(), 0);
+}
+
+#[test]
+fn writes_before_a_queue_do_not_visit_its_deleted_keys() {
+    let mut machine = Machine::new();
+    machine.put("z", "v");
+    for number in 0..1_000 {
+        machine.put(&format!("q/{number}"), "v");
+        machine.must(&delete(&format!("q/{number}"), ""));
+    }
+    for number in 10..40 {
+        apply_briefly(&mut machine, &put(&format!("a/{number}"), "v"));
+    }
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //!
 //! The heads of deleted keys stay in the state file until a compaction. If their range became a single block, every
 //! command that splits or counts that block would read millions of them. So some of the fences are *retained*, as empty
-//! blocks, until those heads are gone.
+//! blocks, until those heads are gone. Keys that are deleted one by one leave such fences too.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::request::{KeyRange, Span, span};
 use crate::rows::key;
 
 /// About how many deleted keys are between two retained fences.
-const RETAINED_EVERY: u32 = if cfg!(test) { 10 } else { 4_096 };
+pub(super) const RETAINED_EVERY: u32 = if cfg!(test) { 10 } else { 4_096 };
 
 /// The keys of a range, by the blocks that count them.
 #[derive(Debug)]
@@ -94,7 +94,7 @@ impl Fences {
                 if block.live > 0 {
                     *retained_for = revision;
                 }
-                blocks.insert(fence, Block { live: 0, dirty: true });
+                blocks.insert(fence, Block { live: 0, deleted: 0, dirty: true });
             } else {
                 self.removed.push(fence);
             }
