@@ -59,6 +59,8 @@ const HALTED_SHARE: u64 = 4;
 
 /// Limit for the groups that release old segments at the same time.
 const RELEASED_MAX: usize = 1_000;
+/// A busy engine skips this many ticks between two searches for the groups that keep old segments.
+const BUSY_SEARCH_TICKS: usize = 4;
 
 /// After a shorter pause the clock is always trusted.
 const DOUBT_TICKS_MIN: u32 = 10;
@@ -395,8 +397,9 @@ impl<S: StateMachine> Engine<S> {
             self.pinning = VecDeque::new();
             return Ok(());
         }
-        // The search looks at all groups. If there are many, it is rare, and waits until the log has changed.
-        let rarity = self.groups.len() / 1_000;
+        // The search looks at all groups. If there are many, or workers wait for it, it is rare, and waits until the log
+        // has changed.
+        let rarity = (self.groups.len() / 1_000).max(if self.is_busy() { BUSY_SEARCH_TICKS } else { 0 });
         let is_due = self.ticks.wrapping_sub(self.pinning_found) as usize > rarity && (self.has_written || rarity == 0);
         if self.pinning.is_empty() && is_due {
             (self.pinning_found, self.has_written) = (self.ticks, false);

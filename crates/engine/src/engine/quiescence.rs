@@ -94,7 +94,7 @@ impl<S: StateMachine> Engine<S> {
         let greeting = rest.greets.take().map(Input::Suspect);
         let hand_over = || rest.hand_to.take_if(|to| group.keeps_up(*to)).map(|to| Input::TransferLeadership(Some(to)));
         let input = greeting.or_else(hand_over);
-        if input.is_none() && self.workers.count() > 1 && group.can_tick_on_worker() {
+        if input.is_none() && self.workers.count() > 1 && group.can_tick_on_worker(&self.shared) {
             *due_ticks += 1;
             self.touch(place);
             self.groups.round.wake(place, false);

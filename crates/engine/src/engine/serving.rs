@@ -28,6 +28,8 @@ use crate::workers::{Job, Workers};
 const CACHED_GROUPS_MAX: usize = 128;
 /// The backlog of a replica that is catching up says little about the work of the next turn.
 const UNAPPLIED_MAX: u64 = 64;
+/// WebAssembly has no threads, so it does without the code for workers, which keeps downloads small.
+const HAS_THREADS: bool = !cfg!(target_family = "wasm");
 
 /// How far a group is served. Each step includes the earlier ones.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -166,7 +168,7 @@ impl<S: StateMachine> Engine<S> {
         let work = || places.iter().filter_map(|place| Some(self.groups.unpacked(*place)?.work())).sum();
         let workers = self.workers.count_for(places.len(), work);
         // On a full disk, every received entry takes its bytes from one budget.
-        if workers > 1 && !self.shared.room.is_low() {
+        if HAS_THREADS && workers > 1 && !self.shared.room.is_low() {
             return self.serve_on_workers(places, workers, depth_on_workers);
         }
         for place in places {

@@ -171,9 +171,10 @@ impl<S: StateMachine> Group<S> {
         }
     }
 
-    /// True if a worker may give this replica its tick later in the turn, which has to serve the replica anyway.
-    pub fn can_tick_on_worker(&self) -> bool {
-        self.has_waiting_work()
+    /// True if a worker may give this replica its tick later in the turn, because the replica is too busy to quiesce.
+    pub fn can_tick_on_worker(&self, shared: &TurnContext) -> bool {
+        let is_replicating = self.in_use && !self.node.is_quiet(|id| shared.away.contains(&id));
+        (is_replicating || self.has_waiting_work())
             && self.node.leader().is_some()
             && !self.node.suspects_leader()
             && self.members().lease.is_none()
