@@ -8,7 +8,6 @@ go-ycsb loads records of 1 KB in batches. Then it runs with 64 threads and keys 
   a        half reads and half updates, for --seconds
   c, e     reads; scans of up to 100 rows. Each takes a sixth of that time
   s        scans of 255 rows, which are the same work for raw keys and transactions (see ycsb.py)
-  turns    the share of the stores' processor time under A that is spent in the turns of their engines. This needs perf
   restart  a store is killed under A. The time is from its start until /health is good
   move     a fourth store joins under A, and gets its share of the replicas
 
@@ -31,12 +30,11 @@ from contextlib import contextmanager, suppress
 from itertools import pairwise
 from pathlib import Path
 
-import flame
 import ycsb
 from cluster import kontiki
 
 RECORD_BYTES = 1000
-PARTS = ["a", "c", "e", "s", "turns", "restart", "move"]
+PARTS = ["a", "c", "e", "s", "restart", "move"]
 SCANS: ycsb.Properties = {"scanproportion": 1, "maxscanlength": 100}
 
 
@@ -131,18 +129,9 @@ def under_load(stores: Stores, options: argparse.Namespace, name: str, work: ycs
     worst = min(each_second, default=0) * len(each_second) / max(sum(each_second), 1)
     cost = [f"{cpu / count * 1e6:.0f}", f"{written / 3 / changed / RECORD_BYTES:.1f}" if changed else ""]
     cells = [name, f"{count / seconds:,.0f}", f"{worst:.2f}", f"{totals[-1][1] / 1000:.0f}",
-             *(["", ""] if name in ("turns", "restart", "move") else cost),
+             *(["", ""] if name in ("restart", "move") else cost),
              f"{stores.disk_bytes() / options.records / RECORD_BYTES:.2f}", str(max(stores.counters("status", "VmHWM")) >> 10)]
     print(f"| {' | '.join(cells)} |", flush=True)
-
-
-def turns(stores: Stores) -> str:
-    data = str(stores.directory / "perf.data")
-    subprocess.run(["perf", "record", "-q", "-F", "99", "--call-graph", "dwarf,32768", "-o", data,
-                    "-p", ",".join(map(str, stores.pids())), "sleep", "15"], check=True)
-    counts = flame.stacks(data)
-    within = sum(count for (_, frames), count in counts.items() if any("::run_turns" in symbol for symbol, _ in frames))
-    return f"{within} of {counts.total()} samples are in turns: {within / counts.total():.0%}"
 
 
 def restart(stores: Stores) -> str:
@@ -165,7 +154,7 @@ def measure(stores: Stores, options: argparse.Namespace) -> None:
     print("| part | operations/s | worst second | p99, ms | stores, µs each | written | disk | memory, MiB |\n|---" + "|--:" * 7 + "|")
     under_load(stores, options, "load", {"batch.size": 50, "threadcount": 16}, lambda: None)
     notes: list[str] = []
-    events = {"turns": turns, "restart": restart, "move": move}
+    events = {"restart": restart, "move": move}
     for part in options.parts:
         def meanwhile(part: str = part) -> None:
             if part in events:
