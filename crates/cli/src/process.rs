@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+pub use kontiki_world::cores;
 use rustix::process::{Resource, getrlimit};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -24,7 +25,7 @@ pub fn runtime() -> Result<tokio::runtime::Runtime, SystemError> {
     if let Err(invalid) = kontiki_world::configured_cores() {
         return Err(SystemError { what: "choose the number of threads", source: std::io::Error::other(invalid) });
     }
-    let cores = kontiki_world::cores();
+    let cores = cores();
     let told = std::env::var("TOKIO_WORKER_THREADS").ok().and_then(|threads| threads.parse().ok());
     let threads = told.filter(|&threads| threads > 0).unwrap_or_else(|| (cores * 3 / 4).clamp(1, NETWORK_THREADS_MAX));
     let mut builder = tokio::runtime::Builder::new_multi_thread();

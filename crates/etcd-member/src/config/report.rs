@@ -16,6 +16,7 @@ pub fn report(config: &ServerConfig) {
         etcd_version = Versions::default().server,
         git_sha = version::commit(),
         kontiki_version = version::NUMBER,
+        cores = kontiki_cli::process::cores(),
         name = config.name,
         data_dir = %config.data_dir.display(),
         force_new_cluster = config.force_new_cluster,

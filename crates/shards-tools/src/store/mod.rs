@@ -127,6 +127,7 @@ async fn serve(args: &StoreArgs, schedule: Option<Schedule>) -> Result<(), Probl
         client_url = address,
         peer_url = options.peer_url,
         version = version::NUMBER,
+        cores = kontiki_world::cores(),
         "starting a store"
     );
     let waiting = options.join.is_some().then(|| options.waiting.subscribe());
