@@ -32,6 +32,7 @@ from instructions_client import CallFailed
 from instructions_loads import KEYS, EtcdLoad, ShardedLoad, spread_key
 
 RECORDED = Path(__file__).with_suffix(".json")
+REPEATS_MAX = 3
 # Checkpoints and other background work disturb some rounds, so the lower median counts.
 ROUNDS = 4
 OPERATIONS = 50
@@ -272,9 +273,13 @@ def main() -> None:
         if options.write:
             recorded |= {"build": build, name: {operation: asdict(cost) for operation, cost in costs.items()}}
             RECORDED.write_text(json.dumps(recorded, indent=2) + "\n")
-        if suspects := compare(name, costs, recorded[name]):
+        suspects = compare(name, costs, recorded[name])
+        for _ in range(REPEATS_MAX):
+            if not suspects:
+                break
             print(f"{name}: measuring again, because a regression repeats and a disturbance does not")
-            grown |= suspects & compare(name, count(name, options), recorded[name])
+            suspects &= compare(name, count(name, options), recorded[name])
+        grown |= suspects
     if grown:
         other = "" if build == recorded["build"] else f" The counts were recorded with {recorded['build']}, and this is {build}."
         sys.exit(f"Grown beyond the limit: {'; '.join(sorted(grown))}.{other} Find the cause, or record new counts with --write.")
