@@ -6,7 +6,7 @@ use crate::apply::journal::JournalEntry;
 use crate::apply::lease;
 use crate::error::KvError;
 use crate::reader::Reader;
-use crate::transfer::Accounts;
+use crate::request::Accounts;
 
 /// Users, roles and leases at the moment when a journal begins.
 #[derive(Clone, Debug, PartialEq, Eq)]

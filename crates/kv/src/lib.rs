@@ -38,7 +38,7 @@
 //!
 //! | directory | what it does | read first |
 //! |---|---|---|
-//! | (top) | [`Kv`] and [`Reader`], the two ways into the crate; [`Loader`] for states of other stores | `kv.rs` |
+//! | (top) | [`Kv`] and [`Reader`], the two ways into the crate; [`Loader`] and `standby` for states of other stores | `kv.rs` |
 //! | `whole` | snapshots, checksums and checks of the whole state | `snapshot.rs` |
 //! | `apply` | what each command does | `entry.rs` |
 //! | `read` | ranges, counts and history | `view.rs` |
@@ -64,6 +64,8 @@ mod read;
 mod reader;
 mod request;
 mod rows;
+#[doc(hidden)]
+pub mod standby;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -93,13 +95,13 @@ pub use request::check::{
 };
 pub use request::codec::DecodeError;
 pub use request::{
-    Alarm, AuthCommand, AuthReply, Command, Compare, CompareResult, CompareTarget, DeleteRangeReply,
+    Accounts, Alarm, AuthCommand, AuthReply, Command, Compare, CompareResult, CompareTarget, DeleteRangeReply,
     DeleteRangeRequest, Event, EventKind, FeatureLevel, KeyRange, KeyValue, Member, MemberCommand, Outcome,
     PasswordHash, Permission, PermissionKind, PutRequest, RangeRequest, RangeResult, Reply, RequestOp, ResponseOp,
     SortOrder, SortTarget, TokenDigest, TxnReply, TxnRequest,
 };
 pub use table::Table;
-pub use transfer::{Accounts, LoadError, Loader, Written};
+pub use transfer::{LoadError, Loader, Written};
 pub use whole::hash::HashKv;
 pub use whole::inspect::{Inspection, StateReport, check as check_state};
 pub use whole::refound::{Founded, Refounding, refound, rewind};

@@ -142,7 +142,7 @@ impl Reader {
     /// The compacted revision, or −1 if there was no compaction.
     #[must_use]
     pub fn compacted(&self) -> i64 {
-        read(&self.state).compacted
+        read(&self.state).history_begins()
     }
 
     /// Index and term of the last applied entry.
@@ -172,7 +172,7 @@ impl Reader {
         bytes_max: usize,
         changes_max: u32,
     ) -> Result<EventPage, Failure> {
-        events::events(self.pin().moment(), from_revision, revisions_max, bytes_max, changes_max)
+        events::events(self.pin_history().moment(), from_revision, revisions_max, bytes_max, changes_max)
     }
 
     /// Passes the events of some revisions to `visit`, without their previous values. This needs little memory, however
@@ -188,7 +188,7 @@ impl Reader {
         changes_max: u32,
         mut visit: impl FnMut(Event),
     ) -> Result<i64, Failure> {
-        events::visit_events(self.pin().moment(), revisions, bytes_max, changes_max, &mut visit)
+        events::visit_events(self.pin_history().moment(), revisions, bytes_max, changes_max, &mut visit)
     }
 
     /// True if a revision that is not compacted has more than this many events.
@@ -212,7 +212,7 @@ impl Reader {
         keys_max: usize,
     ) -> Result<Option<Vec<Event>>, KvError> {
         let limits = events::RangeLimits { events: keys_max, keys: usize::MAX, bytes: usize::MAX };
-        events::events_in_range(self.pin().moment(), revision, range, limits)
+        events::events_in_range(self.pin_history().moment(), revision, range, limits)
     }
 
     /// Like [`Reader::events_in_range`], but always quick: also none if the range has more than `keys_max` keys, whether
@@ -228,7 +228,7 @@ impl Reader {
         bytes_max: usize,
     ) -> Result<Option<Vec<Event>>, KvError> {
         let limits = events::RangeLimits { events: keys_max, keys: keys_max, bytes: bytes_max };
-        events::events_in_range(self.pin().moment(), revision, range, limits)
+        events::events_in_range(self.pin_history().moment(), revision, range, limits)
     }
 
     /// The time to live that a lease was granted, if the lease exists.
@@ -367,6 +367,11 @@ impl Reader {
         // Pages of a tree that changes at random places are about two thirds full.
         let allocated = file.min(rows + rows / 2 + PAGES_MIN) + memory;
         (allocated, (rows + memory + PAGES_IN_USE_MIN).min(allocated))
+    }
+
+    fn pin_history(&self) -> Pinned {
+        let state = read(&self.state);
+        Pinned { compacted: state.history_begins(), ..Pinned::of(&state) }
     }
 
     pub(crate) fn pin(&self) -> Pinned {

@@ -21,7 +21,7 @@ pub enum Table {
     Fences,
     /// The log position and the revision of the checkpoint.
     Meta,
-    /// Facts about the whole cluster: its version, and a downgrade.
+    /// Facts about the whole cluster: its version, a downgrade, and the state of a standby.
     Cluster,
     /// Whether authentication is on, and the auth revision.
     Auth,

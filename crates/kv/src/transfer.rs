@@ -18,16 +18,14 @@ use crate::kv::{Kv, Options};
 use crate::read::changes::Changes;
 use crate::read::versions;
 use crate::reader::Reader;
-use crate::request::check::LEASE_TTL_MAX;
-use crate::request::{AuthCommand, Command, KeyValue, PasswordHash, Permission};
+use crate::request::check::{LEASE_TTL_MAX, NUMBER_MAX};
+use crate::request::{Accounts, AuthCommand, Command, KeyValue};
 use crate::rows::digest::Digest;
 use crate::rows::key;
 use crate::whole::snapshot::SnapshotSource;
 
 /// A checkpoint is written when this much is in memory.
 const MEMORY_BYTES_MAX: usize = if cfg!(test) { 2_000 } else { 64 << 20 };
-/// Revisions and versions stay below this, so that they can grow.
-const NUMBER_MAX: i64 = 1 << 62;
 
 /// A put or a deletion in the history.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -38,19 +36,6 @@ pub struct Written {
     pub sub: u32,
     /// True for a deletion.
     pub deleted: bool,
-}
-
-/// Users and roles, without tokens.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Accounts {
-    /// True if authentication is on.
-    pub enabled: bool,
-    /// The auth revision.
-    pub revision: u64,
-    /// Each user's name, password and roles.
-    pub users: Vec<(String, Option<PasswordHash>, Vec<String>)>,
-    /// Each role's name and permissions.
-    pub roles: Vec<(String, Vec<Permission>)>,
 }
 
 impl Accounts {

@@ -56,6 +56,9 @@ impl State {
 
     fn execute(&mut self, proposer: &Proposer, command: &Command, recorder: &mut Recorder) -> Result<Reply, Failure> {
         auth::authorize(&self.auth, &self.view, proposer, command)?;
+        if self.is_refused_by_standby(command) {
+            return Err(OperationError::PermissionDenied.into());
+        }
         self.check_alarms(command)?;
         match command {
             Command::Put(request) => self.put(request, recorder),
@@ -149,7 +152,7 @@ impl State {
         Ok(Reply::Txn(reply))
     }
 
-    fn alarm(&mut self, raise: bool, member: u64, alarm: Alarm) -> Reply {
+    pub(crate) fn alarm(&mut self, raise: bool, member: u64, alarm: Alarm) -> Reply {
         let changed = if raise { self.alarms.insert((alarm, member)) } else { self.alarms.remove(&(alarm, member)) };
         if !changed {
             // As in etcd, raising an alarm again has the same response as the first time; clearing it again has an

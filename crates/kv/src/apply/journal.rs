@@ -35,6 +35,10 @@ impl Journal {
         *self.lock() = Some(Vec::new());
     }
 
+    pub(crate) fn end(&self) {
+        *self.lock() = None;
+    }
+
     pub(crate) fn take(&self) -> Option<Vec<JournalEntry>> {
         self.lock().as_mut().map(std::mem::take)
     }

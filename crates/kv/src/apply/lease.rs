@@ -59,6 +59,27 @@ pub(crate) fn load(state: &mut State, id: i64, ttl: i64) {
     state.write_row(Table::Leases, &key::lease(id), Some(LeaseRow { ttl, granted: state.index, left: None }.encode()));
 }
 
+/// Gives every lease its full time again.
+pub(crate) fn reset_all(state: &mut State) -> Result<(), KvError> {
+    for (id, row) in page(&state.view, i64::MIN, usize::MAX)? {
+        if row.left.is_some() {
+            load(state, id, row.ttl);
+        }
+    }
+    Ok(())
+}
+
+/// Removes a lease, unless keys are attached to it.
+pub(crate) fn remove_if_unused(state: &mut State, id: i64) -> Result<(), KvError> {
+    let from = key::lease(id);
+    let to = id.checked_add(1).map(key::lease);
+    let first_key = RowScan::new(&state.view, Table::LeaseKeys, &from, to.as_ref().map(|to| &to[..])).next();
+    if first_key.transpose()?.is_none() && row(&state.view, id)?.is_some() {
+        state.write_row(Table::Leases, &from, None);
+    }
+    Ok(())
+}
+
 /// The leases that have keys but do not exist. Only a state from another store can have any.
 pub(crate) fn missing(view: &View) -> Result<Vec<i64>, KvError> {
     let (mut missing, mut last) = (Vec::new(), None);

@@ -11,5 +11,6 @@ pub(crate) mod lease;
 pub(crate) mod membership;
 pub(crate) mod mvcc;
 pub(crate) mod recorder;
+pub(crate) mod standby;
 pub(crate) mod state;
 pub(crate) mod txn;

@@ -17,6 +17,7 @@ use crate::read::moment::Moment;
 use crate::read::row_scan::RowScan;
 use crate::read::view::View;
 use crate::request::codec::{alarm_of, decode_level};
+use crate::request::standby::{self, Phase, Record};
 use crate::request::{Alarm, FeatureLevel};
 use crate::rows::digest::Digest;
 use crate::table::Table;
@@ -25,6 +26,10 @@ use crate::table::Table;
 pub(crate) const VERSION_ROW: &[u8] = b"version";
 /// The row with the version to which a downgrade is allowed.
 pub(crate) const DOWNGRADE_ROW: &[u8] = b"downgrade";
+/// The row with the [`Record`] of a standby.
+pub(crate) const STANDBY_ROW: &[u8] = b"standby";
+/// The prefix of the rows with the parts of a standby's large command.
+pub(crate) const STAGED_ROWS: &[u8] = b"standby/";
 
 /// Everything that commands change.
 #[derive(Debug)]
@@ -47,6 +52,8 @@ pub(crate) struct State {
     pub auth: SharedAuth,
     /// The alarms that are raised. They are also in their table, but every command needs them.
     pub alarms: BTreeSet<(Alarm, u64)>,
+    /// The replication of a standby. It is also in its table, but every command needs it.
+    pub standby: Option<Arc<Record>>,
     /// The newest changes of users, roles and leases, if somebody follows them.
     pub journal: Journal,
     /// True if events show every previous value, even if it has to be read from the file.
@@ -72,6 +79,7 @@ impl State {
         let alarms = alarms(&view)?.into_iter().map(|(member, alarm)| (alarm, member)).collect();
         let digest = Some(Digest::of(digest));
         let auth = SharedAuth(Arc::new(Auth::load(&view)?));
+        let standby = view.get(Table::Cluster, STANDBY_ROW)?.map(|row| decode_record(&row)).transpose()?.map(Arc::new);
         let (shows_previous, stopped) = (true, false);
         let arena = Arena::default();
         Ok(State {
@@ -88,6 +96,7 @@ impl State {
             unlisted: 0,
             range_tombstone_keys_min: None,
             alarms,
+            standby,
             journal: Journal::default(),
             shows_previous,
             stopped,
@@ -105,6 +114,7 @@ impl State {
             arena: Arena::default(),
             auth: self.auth.clone(),
             alarms: self.alarms.clone(),
+            standby: self.standby.clone(),
             // The journal stays with the readers, so that it never shows more than the state that they see.
             journal: std::mem::take(&mut self.journal),
             is_stand_in: true,
@@ -136,6 +146,15 @@ impl State {
     /// member, not the one up to which this member's file has lost its history.
     pub(crate) fn unreadable_below(&self) -> i64 {
         if planted(bug::COMPACTION_TAKEN_FROM_CHECKPOINT) { self.view.base.mark().compacted } else { self.compacted }
+    }
+
+    /// The compacted revision for those who read the history. While a standby copies a snapshot, the history has holes
+    /// that no compaction hides yet.
+    pub(crate) fn history_begins(&self) -> i64 {
+        match self.standby.as_ref().map(|record| record.phase) {
+            Some(Phase::Copying { floor }) if floor > 0 => self.compacted.max(floor),
+            _ => self.compacted,
+        }
     }
 
     /// Records that everything up to an entry is applied.
@@ -172,7 +191,19 @@ pub(crate) fn cluster_row(view: &View, row: &[u8]) -> Result<Option<FeatureLevel
     view.get(Table::Cluster, row)?.as_ref().map(decode_version).transpose()
 }
 
-/// Decodes a row of the table `cluster`.
-pub(crate) fn decode_version(row: &Bytes) -> Result<FeatureLevel, KvError> {
+/// Checks that a row of the table `cluster` can be decoded.
+pub(crate) fn check_cluster_row(key: &[u8], row: &[u8]) -> Result<(), KvError> {
+    match key {
+        STANDBY_ROW => decode_record(row).map(drop),
+        _ if key.starts_with(STAGED_ROWS) => Ok(()),
+        _ => decode_version(&Bytes::copy_from_slice(row)).map(drop),
+    }
+}
+
+fn decode_record(row: &[u8]) -> Result<Record, KvError> {
+    standby::decode(row).ok_or(KvError::Damaged { table: Table::Cluster, what: "unreadable standby record" })
+}
+
+fn decode_version(row: &Bytes) -> Result<FeatureLevel, KvError> {
     decode_level(row).map_err(|_| KvError::Damaged { table: Table::Cluster, what: "unreadable version" })
 }

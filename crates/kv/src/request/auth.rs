@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::request::KeyRange;
 
 /// A bcrypt hash of a password. Its debug output does not show it.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct PasswordHash(pub Bytes);
 
 impl fmt::Debug for PasswordHash {
@@ -192,7 +192,7 @@ pub enum AuthReply {
 }
 
 /// A permission of a role.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Permission {
     /// What is permitted.
     pub kind: PermissionKind,
@@ -201,7 +201,7 @@ pub struct Permission {
 }
 
 /// Kinds of permission.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum PermissionKind {
     /// Reading.
     Read,
@@ -223,4 +223,17 @@ impl PermissionKind {
     pub fn writes(self) -> bool {
         matches!(self, PermissionKind::Write | PermissionKind::ReadWrite)
     }
+}
+
+/// Users and roles, without tokens.
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct Accounts {
+    /// True if authentication is on.
+    pub enabled: bool,
+    /// The auth revision.
+    pub revision: u64,
+    /// Each user's name, password and roles.
+    pub users: Vec<(String, Option<PasswordHash>, Vec<String>)>,
+    /// Each role's name and permissions.
+    pub roles: Vec<(String, Vec<Permission>)>,
 }

@@ -9,6 +9,8 @@ use crate::request::{Command, DeleteRangeRequest, PutRequest, RangeRequest, Requ
 
 /// The longest time to live of a lease, in seconds.
 pub const LEASE_TTL_MAX: i64 = 9_000_000_000;
+/// Revisions and versions from another store must be below this, so that they can grow.
+pub(crate) const NUMBER_MAX: i64 = 1 << 62;
 
 /// Checks a range.
 ///

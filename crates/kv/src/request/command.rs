@@ -69,6 +69,34 @@ pub enum Command {
     Downgrade(Option<FeatureLevel>),
 }
 
+impl Command {
+    /// True if the command changes what a standby copies from its source: keys, history, leases, users or roles.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn changes_data(&self) -> bool {
+        match self {
+            // A token is valid only in the cluster that issued it.
+            Command::Auth(
+                AuthCommand::IssueToken { .. } | AuthCommand::RenewToken { .. } | AuthCommand::ExpireTokens { .. },
+            )
+            | Command::Alarm { .. }
+            | Command::MemberAttributes(_)
+            | Command::Membership(_)
+            | Command::ClusterVersion(_)
+            | Command::Downgrade(_) => false,
+            Command::Put(_)
+            | Command::DeleteRange(_)
+            | Command::Txn(_)
+            | Command::Compact { .. }
+            | Command::LeaseGrant { .. }
+            | Command::LeaseRevoke { .. }
+            | Command::LeaseCheckpoint { .. }
+            | Command::LeaseExpire { .. }
+            | Command::Auth(_) => true,
+        }
+    }
+}
+
 /// A version of etcd without its patch number: it decides which features a cluster has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct FeatureLevel {

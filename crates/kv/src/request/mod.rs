@@ -9,8 +9,9 @@ pub(crate) mod codec;
 mod command;
 mod operations;
 mod span;
+pub(crate) mod standby;
 
-pub use auth::{AuthCommand, AuthReply, PasswordHash, Permission, PermissionKind, TokenDigest};
+pub use auth::{Accounts, AuthCommand, AuthReply, PasswordHash, Permission, PermissionKind, TokenDigest};
 pub use command::{
     Alarm, Command, DeleteRangeReply, FeatureLevel, Member, MemberCommand, Outcome, Reply, ResponseOp, TxnReply,
 };

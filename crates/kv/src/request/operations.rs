@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 /// A key with its value and metadata.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct KeyValue {
     /// The key, never empty.
     pub key: Bytes,
@@ -28,7 +28,7 @@ impl KeyValue {
 
 /// A set of keys, as in etcd. If `range_end` is empty, it is the one key; if it is a single zero byte, all keys from
 /// `key` on; otherwise all keys with `key <= k < range_end`. If both are a single zero byte, it is every key.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct KeyRange {
     /// First key.
     pub key: Bytes,

@@ -8,7 +8,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use bytes::Bytes;
 
 use crate::apply::membership::{self, Standing, member_id};
-use crate::apply::state::{decode_alarm, decode_version};
+use crate::apply::state::{check_cluster_row, decode_alarm};
 use crate::apply::{auth, lease};
 use crate::error::KvError;
 use crate::file::base::{Base, Mark};
@@ -351,7 +351,7 @@ impl Verify<'_> {
     fn other_tables(&mut self) -> Result<(), KvError> {
         self.each_row(Table::Members, |_, _, row| membership::decode(&Bytes::copy_from_slice(row)).map(drop))?;
         self.each_row(Table::Alarms, |_, row_key, _| decode_alarm(row_key).map(drop))?;
-        self.each_row(Table::Cluster, |_, _, row| decode_version(&Bytes::copy_from_slice(row)).map(drop))?;
+        self.each_row(Table::Cluster, |_, row_key, row| check_cluster_row(row_key, row))?;
         self.each_row(Table::Standings, |_, row_key, row| {
             member_id(Table::Standings, row_key)?;
             Standing::of(row).map(drop)

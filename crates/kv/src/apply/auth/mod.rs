@@ -35,7 +35,7 @@ pub use access::{Access, Need, Proposer, Subject, needs_of};
 pub(crate) use access::{authorize, permit_all, user_to_check};
 pub use ranges::Grants;
 pub use records::{ROOT, Role, User};
-pub(crate) use rules::{apply, end_earlier_tokens, load};
+pub(crate) use rules::{apply, end_earlier_tokens, load, replace};
 pub use tokens::Token;
 pub(crate) use tokens::Tokens;
 

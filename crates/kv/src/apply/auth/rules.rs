@@ -12,7 +12,9 @@ use super::records::{ROOT, Role, User};
 use super::tokens::Token;
 use crate::apply::state::State;
 use crate::error::OperationError;
-use crate::request::{AuthCommand, AuthReply, KeyRange, PasswordHash, Permission, PermissionKind, TokenDigest};
+use crate::request::{
+    Accounts, AuthCommand, AuthReply, KeyRange, PasswordHash, Permission, PermissionKind, TokenDigest,
+};
 use crate::table::Table;
 
 /// Applies a change. If it is refused, nothing has changed.
@@ -62,6 +64,42 @@ pub(crate) fn load(
     }
     (state.auth.enabled, state.auth.revision) = (enabled, revision);
     write_state(state);
+}
+
+/// Replaces all users and roles by those of another store. A user whose password stays the same keeps its tokens.
+pub(crate) fn replace(state: &mut State, accounts: &Accounts) -> Result<(), OperationError> {
+    let has_root = accounts.users.iter().any(|(name, _, roles)| name == ROOT && roles.iter().any(|role| role == ROOT));
+    if accounts.enabled && !has_root {
+        return Err(OperationError::RootUserNotExist);
+    }
+    if accounts.revision > u64::MAX / 2 {
+        return Err(OperationError::InvalidAuthManagement);
+    }
+    let former_users = std::mem::take(&mut state.auth.users);
+    let former_roles: Vec<Arc<str>> = state.auth.roles.keys().cloned().collect();
+    for name in former_users.keys() {
+        state.write_row(Table::AuthUsers, name.as_bytes(), None);
+    }
+    for name in &former_roles {
+        state.auth.remove_role(name);
+        state.write_row(Table::AuthRoles, name.as_bytes(), None);
+    }
+    // The revision must grow if permissions are taken away, so that decisions from before are checked again.
+    let had_accounts = !former_users.is_empty() || !former_roles.is_empty();
+    let revision = accounts.revision.max(state.auth.revision + u64::from(had_accounts));
+    load(state, accounts.enabled, revision, &accounts.users, &accounts.roles);
+
+    for user in state.auth.users.values().cloned().collect::<Vec<_>>() {
+        let former = former_users.get(&user.name).filter(|former| former.password == user.password);
+        write_user(state, User { since: former.map_or(revision, |former| former.since), ..User::clone(&user) });
+    }
+    for (name, former) in &former_users {
+        let is_unchanged = state.auth.users.get(name).is_some_and(|user| user.password == former.password);
+        if !accounts.enabled || !is_unchanged {
+            drop_tokens_of(state, name);
+        }
+    }
+    Ok(())
 }
 
 /// Makes tokens of earlier auth revisions invalid, as if every password had just been set.

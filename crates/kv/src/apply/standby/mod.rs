@@ -1,0 +1,211 @@
+//! Applies the commands of a standby. `replay.rs` writes the source's revisions, `phases.rs` has the steps of a copy and
+//! of a cutover, and `staging.rs` collects commands that are too large for one log entry.
+
+mod phases;
+mod replay;
+mod staging;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use kontiki_checksummed_file::lock::write;
+
+use crate::apply::auth::{self, Proposer};
+use crate::apply::lease;
+use crate::apply::state::{STANDBY_ROW, State};
+use crate::error::{Failure, KvError};
+use crate::request::check::LEASE_TTL_MAX;
+use crate::request::standby::{self, Action, Phase, Record, Refusal, Report, StandbyCommand};
+use crate::request::{Accounts, Alarm, Command, Event};
+use crate::rows::digest::DigestInput;
+use crate::table::Table;
+
+pub use replay::UNKNOWN_TTL;
+
+/// The longest text in a record.
+pub const TEXT_BYTES_MAX: usize = 4 << 10;
+
+/// The result of a [`StandbyCommand`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StandbyOutcome {
+    /// The response to the sender.
+    pub result: Result<(), Refusal>,
+    /// The store's revision afterwards.
+    pub revision: i64,
+    /// Each new revision with its events, or with none if they are too many. Empty during a copy.
+    pub events: Vec<(i64, Option<Vec<Event>>)>,
+    /// The record afterwards.
+    pub record: Option<Arc<Record>>,
+}
+
+/// Why a command ends early.
+enum Stop {
+    Refused(Refusal),
+    Storage(KvError),
+}
+
+impl From<Refusal> for Stop {
+    fn from(refusal: Refusal) -> Stop {
+        Stop::Refused(refusal)
+    }
+}
+
+impl From<KvError> for Stop {
+    fn from(error: KvError) -> Stop {
+        Stop::Storage(error)
+    }
+}
+
+/// A command that is being applied.
+struct Applying<'s> {
+    state: &'s mut State,
+    events: Vec<(i64, Option<Vec<Event>>)>,
+}
+
+impl State {
+    /// Applies an entry with a standby's command. `encoded` is the command as the log has it.
+    pub(crate) fn apply_standby(
+        &mut self,
+        (index, term): (u64, u64),
+        proposer: &Proposer,
+        encoded: &[u8],
+        command: &StandbyCommand,
+    ) -> Result<StandbyOutcome, KvError> {
+        if self.stopped {
+            return Err(KvError::Stopped);
+        }
+        self.advance(index, term);
+        let mut applying = Applying { state: self, events: Vec::new() };
+        let executed = applying.authorize(proposer).and_then(|()| applying.execute(command));
+        let events = applying.events;
+        let result = match executed {
+            Ok(()) => Ok(()),
+            Err(Stop::Refused(refusal)) => Err(refusal),
+            Err(Stop::Storage(error)) => {
+                self.stopped = true;
+                return Err(error);
+            }
+        };
+        // A replay is checked against the keys that it replaces, so the command and its result determine its effects.
+        let checksum = u64::from(crc32c::crc32c(encoded));
+        let words = [index, self.revision as u64, self.compacted as u64, u64::from(result.is_ok()), checksum];
+        match &mut self.digest {
+            Some(digest) => digest.words(words),
+            None => write(&self.view.active).digest_backlog.words(words),
+        }
+        Ok(StandbyOutcome { result, revision: self.revision, events, record: self.standby.clone() })
+    }
+
+    /// True if the command of a client or of the leader would make a standby differ from its source.
+    pub(crate) fn is_refused_by_standby(&self, command: &Command) -> bool {
+        self.standby.as_ref().is_some_and(|record| record.is_standby()) && command.changes_data()
+    }
+
+    /// True if the store has never had a key, and has no leases, users or roles.
+    pub(crate) fn is_empty(&self) -> Result<bool, KvError> {
+        let has_accounts = !self.auth.users.is_empty() || !self.auth.roles.is_empty();
+        Ok(self.revision == 1 && !has_accounts && lease::page(&self.view, i64::MIN, 1)?.is_empty())
+    }
+}
+
+impl Applying<'_> {
+    fn authorize(&self, proposer: &Proposer) -> Result<(), Stop> {
+        // Like a compaction, these commands need the role root.
+        match auth::authorize(&self.state.auth, &self.state.view, proposer, &Command::Compact { revision: 0 }) {
+            Ok(()) => Ok(()),
+            Err(Failure::Operation(_)) => Err(Refusal::Denied.into()),
+            Err(Failure::Storage(error)) => Err(error.into()),
+        }
+    }
+
+    fn execute(&mut self, command: &StandbyCommand) -> Result<(), Stop> {
+        if command.epoch != self.state.standby.as_ref().map_or(0, |record| record.epoch) {
+            return Err(Refusal::Superseded.into());
+        }
+        match &command.action {
+            Action::Begin { role, peer, prefix, revision, next_epoch } => {
+                self.begin(*role, peer, prefix, *revision, *next_epoch)
+            }
+            Action::BeginCopy { floor, next_epoch } => self.begin_copy(*floor, *next_epoch),
+            Action::FinishCopy => self.finish_copy(),
+            Action::Replay(replay) => self.replay(replay),
+            Action::Leases { granted, ended } => self.change_leases(granted, ended),
+            Action::Accounts { accounts, mark } => self.replace_accounts(accounts.as_ref(), *mark),
+            Action::Compact { revision } => self.compact(*revision),
+            Action::Report(report) => self.report(report),
+            Action::BeginCutover { next_epoch } => self.begin_cutover(*next_epoch),
+            Action::Drained => self.change_phase(&[Phase::Fencing, Phase::Drained], Phase::Drained),
+            Action::Abort => self.change_phase(&[Phase::Fencing, Phase::Drained, Phase::Aborting], Phase::Aborting),
+            Action::Resume => self.change_phase(&[Phase::Aborting], Phase::Following),
+            Action::Promote { bump, forced } => self.promote(*bump, *forced),
+            Action::Forget => self.forget(),
+            Action::Stage { offset, bytes } => self.stage(*offset, bytes),
+            Action::ApplyStaged { checksum } => {
+                let staged = self.take_staged(*checksum)?;
+                self.execute(&staged)
+            }
+        }
+    }
+
+    fn record(&self) -> Result<Record, Refusal> {
+        self.state.standby.as_deref().cloned().ok_or(Refusal::Superseded)
+    }
+
+    fn write_record(&mut self, record: Option<Record>) {
+        self.state.write_row(Table::Cluster, STANDBY_ROW, record.as_ref().map(standby::encode));
+        self.state.standby = record.map(Arc::new);
+    }
+
+    /// The phase, if the source's data may be written to this store.
+    fn phase_of_standby(&self) -> Result<Phase, Refusal> {
+        let record = self.state.standby.as_ref().filter(|record| record.is_standby()).ok_or(Refusal::Superseded)?;
+        if self.state.alarms.iter().any(|(alarm, _)| *alarm == Alarm::Corrupt) {
+            return Err(Refusal::Corrupt);
+        }
+        Ok(record.phase)
+    }
+
+    fn change_leases(&mut self, granted: &[(i64, i64)], ended: &[i64]) -> Result<(), Stop> {
+        self.phase_of_standby()?;
+        if granted.iter().any(|(id, ttl)| *id == 0 || !(1..=LEASE_TTL_MAX).contains(ttl)) {
+            return Err(Refusal::Malformed.into());
+        }
+        for (id, ttl) in granted {
+            lease::load(self.state, *id, *ttl);
+        }
+        // The list of leases can be ahead of the revisions. The deletion of the keys follows then.
+        for id in ended {
+            lease::remove_if_unused(self.state, *id)?;
+        }
+        Ok(())
+    }
+
+    fn replace_accounts(&mut self, accounts: Option<&Accounts>, mark: u64) -> Result<(), Stop> {
+        let record = self.record()?;
+        if let Some(accounts) = accounts {
+            self.phase_of_standby()?;
+            auth::replace(self.state, accounts).map_err(|_| Refusal::Malformed)?;
+        }
+        self.write_record(Some(Record { accounts_mark: Some(mark), ..record }));
+        Ok(())
+    }
+
+    fn compact(&mut self, revision: i64) -> Result<(), Stop> {
+        if matches!(self.phase_of_standby()?, Phase::Copying { .. }) || revision > self.state.revision {
+            return Err(Refusal::Superseded.into());
+        }
+        self.state.compacted = self.state.compacted.max(revision);
+        Ok(())
+    }
+
+    fn report(&mut self, report: &Report) -> Result<(), Stop> {
+        let difference = report.comparison.as_ref().and_then(|comparison| comparison.difference.as_ref());
+        if report.trouble.iter().chain(difference).any(|text| text.len() > TEXT_BYTES_MAX) {
+            return Err(Refusal::Malformed.into());
+        }
+        let record = Record { report: report.clone(), ..self.record()? };
+        self.write_record(Some(record));
+        Ok(())
+    }
+}
