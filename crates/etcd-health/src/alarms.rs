@@ -3,6 +3,7 @@
 use kontiki_api::rpc::{AlarmMember, AlarmType, Member};
 
 use crate::report::Finding;
+use crate::standby::is_fence;
 
 pub const FREE_SPACE: &str = "free up space (`kontiki ctl del`, `compaction` and `defrag`) or raise \
                           --quota-backend-bytes, then run `kontiki ctl alarm disarm`";
@@ -18,6 +19,13 @@ pub fn finding(alarm: &AlarmMember, members: &[Member], is_listed: bool) -> Opti
             "alarm-nospace",
             format!("NOSPACE alarm on {name}: the cluster accepts only reads and deletes"),
             FREE_SPACE,
+        ),
+        AlarmType::Corrupt if is_fence(alarm.member_id) => Finding::problem(
+            "cutover-fence",
+            "a cutover to a standby has fenced this cluster with a CORRUPT alarm. Its data is not corrupt".to_owned(),
+            "run `kontiki standby status` for the standby. If it has been promoted, use it instead. Otherwise, run \
+             `kontiki standby promote` or `kontiki standby abort`. Do not disarm the alarm, or both sides may accept \
+             writes",
         ),
         AlarmType::Corrupt if has_left => Finding::problem(
             "alarm-corrupt",

@@ -58,6 +58,9 @@ pub(crate) fn finding(row: &Row, overdue: Overdue<'_>) -> Finding {
             "add the missing members with `kontiki ctl member add`, and make sure that they run and have disk space. If \
              the cluster is meant to stay at its current size, set --expected-voters to that size"
         }
+        Some(Duty::Standby) => {
+            "run `kontiki standby status` for details, and make sure that `kontiki standby follow` is running"
+        }
         Some(Duty::Backup | Duty::ChangeLog) => {
             "make sure that the member can write to the backup destination (--backup-to). It retries automatically"
         }

@@ -12,6 +12,7 @@ use super::messages::{HISTORY_CONFLICT, MemberError, NO_DIRECTORY};
 use super::names::Names;
 use super::observation::{alone, observation, sentence};
 use super::report::{Finding, Report, Role, Row, Subject, Weight};
+use super::standby::{self, Note};
 use super::tenants::{self, Moving};
 use super::trouble::{Cause, Trouble, advice};
 
@@ -58,6 +59,7 @@ pub fn judge(facts: &Facts) -> Report {
     lagging(&rows, leader, &mut findings);
     own_words(&rows, &answered, &mut findings);
     findings.extend(tenants::finding(answered.values().copied()));
+    findings.extend(standby::findings(answered.values().copied()));
     unheard(&rows, &answered, facts, &mut findings);
     links(&rows, &answered, facts, &mut findings);
     space(&rows, &answered, &mut findings);
@@ -95,7 +97,8 @@ pub fn judge(facts: &Facts) -> Report {
         let advice = "check the network between the peer URLs, and the members' disk latency";
         findings.insert(0, Finding::problem("no-leader", what, advice));
     }
-    let writable = if is_down && writable == Some(true) { Some(false) } else { writable };
+    let is_standby = answered.values().any(|status| standby::is_read_only(status));
+    let writable = if (is_down || is_standby) && writable == Some(true) { Some(false) } else { writable };
     let spare = spare.map(|spare| verdict.spare.unwrap_or(spare)).filter(|_| !is_down);
     let Votes { voters, reachable, quorum, .. } = votes;
     Report {
@@ -544,7 +547,7 @@ fn links(rows: &[Row], answered: &BTreeMap<u64, &StatusResponse>, facts: &Facts,
 fn own_words(rows: &[Row], answered: &BTreeMap<u64, &StatusResponse>, findings: &mut Vec<Finding>) {
     for row in rows {
         let Some(status) = answered.get(&row.id) else { continue };
-        for error in &status.errors {
+        for error in status.errors.iter().filter(|error| Note::read(error).is_none()) {
             if let Some(overdue) = Overdue::read(error) {
                 findings.push(duties::finding(row, overdue));
                 continue;

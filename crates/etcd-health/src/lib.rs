@@ -15,5 +15,6 @@ pub mod names;
 mod observation;
 pub mod peers;
 pub mod report;
+pub mod standby;
 pub mod tenants;
 pub mod trouble;

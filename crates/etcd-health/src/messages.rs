@@ -26,6 +26,13 @@ pub enum Refusal {
     RoleExists,
     LeaseExists,
     LeaseNotFound,
+    UserNotFound,
+    RoleNotFound,
+    /// The role or the permission to revoke has not been granted.
+    NotGranted,
+    Compacted,
+    /// The member is overloaded, and has not carried out the request.
+    TooManyRequests,
     /// A change of the members would endanger the quorum.
     UnhealthyCluster,
     /// The storage quota is exceeded, or a disk is full.
@@ -53,6 +60,13 @@ impl Refusal {
             "etcdserver: role name already exists" => Refusal::RoleExists,
             "etcdserver: lease already exists" => Refusal::LeaseExists,
             "etcdserver: requested lease not found" => Refusal::LeaseNotFound,
+            "etcdserver: user name not found" => Refusal::UserNotFound,
+            "etcdserver: role name not found" => Refusal::RoleNotFound,
+            "etcdserver: role is not granted to the user" | "etcdserver: permission is not granted to the role" => {
+                Refusal::NotGranted
+            }
+            "etcdserver: mvcc: required revision has been compacted" => Refusal::Compacted,
+            "etcdserver: too many requests" => Refusal::TooManyRequests,
             "etcdserver: unhealthy cluster" => Refusal::UnhealthyCluster,
             "etcdserver: mvcc: database space exceeded" => Refusal::NoSpace,
             "etcdserver: rpc not supported for learner" => Refusal::Learner,

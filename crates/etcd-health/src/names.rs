@@ -7,9 +7,9 @@ pub enum Names {
     /// `ctl` and `snapshot`: `--cacert`, and the variable `ETCDCTL_CACERT`.
     #[default]
     Ctl,
-    /// The etcd that `import` reads: `--from-cacert`.
+    /// The source of `import` and `standby`: `--from-cacert`.
     Source,
-    /// The cluster that `import` fills: `--to-cacert`.
+    /// The cluster that `import` or `standby` fills: `--to-cacert`.
     Target,
     /// The destination of `make-mirror`: `--dest-cacert`.
     Destination,

@@ -7,8 +7,8 @@ use kontiki_health::{Condition, Group, Observation};
 use super::facts::Facts;
 use super::messages::MemberError;
 use super::report::{Finding, Weight};
-use super::tenants;
 use super::trouble::{Cause, Trouble};
+use super::{standby, tenants};
 
 fn recovery() -> String {
     format!("follow {QUORUM_LOST}")
@@ -50,7 +50,7 @@ pub fn observation(members: &[Sighting<'_>], is_listed: bool, facts: &Facts, fin
             .map_or_else(|trouble| (!trouble.is_on_this_side()).then_some(false), |()| Some(true)),
     };
     let trouble = |finding: &Finding| kontiki_health::Trouble {
-        stops_writes: matches!(finding.id, "alarm-nospace" | "alarm-corrupt"),
+        stops_writes: matches!(finding.id, "alarm-nospace" | "alarm-corrupt" | "cutover-fence"),
         what: sentence(&finding.what),
         action: sentence(&finding.advice),
     };
@@ -89,6 +89,7 @@ pub fn observation(members: &[Sighting<'_>], is_listed: bool, facts: &Facts, fin
         members: members.iter().map(member).collect(),
         groups: if is_listed { std::iter::once(group).chain(tenant_groups).collect() } else { Vec::new() },
         broken_links: facts.broken_links.iter().filter_map(|(from, to)| place(*from).zip(place(*to))).collect(),
+        is_standby: informed.iter().any(|status| standby::is_read_only(status)),
         troubles: refusal.into_iter().chain(leaderless).chain(problems.map(trouble)).collect(),
         recovery: recovery(),
         ..Observation::default()

@@ -52,6 +52,8 @@ duties! {
     Certificates = "certificates", "certificate renewal";
     /// Restoring the intended number and placement of replicas.
     ReReplication = "re-replication", "re-replication";
+    /// Keeping a standby up to date with its source.
+    Standby = "standby", "standby replication";
     /// Advancing the timestamp below which no transaction can commit any more.
     ResolvedTimestamp = "resolved-timestamp", "the resolved timestamp";
     /// Taking scheduled backups.

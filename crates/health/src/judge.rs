@@ -146,11 +146,12 @@ pub fn judge(seen: &Observation) -> ClusterHealth {
     // `None` is the least, so one group with unseen voters makes the whole number unknown.
     let spare =
         seen.groups.iter().map(spare_in).min().flatten().filter(|_| seen.among(&all, &[Hidden, Unchecked]).is_empty());
+    let works = if seen.is_standby { "This read-only standby works" } else { "Writes work" };
     let consequence = match spare {
-        None => "Writes work.".to_owned(),
-        Some(0) => "Writes work, but one more failure could make the cluster unavailable.".to_owned(),
-        Some(1) => format!("Writes work, and the cluster can tolerate one more {noun} failure."),
-        Some(spare) => format!("Writes work, and the cluster can tolerate {spare} more {noun} failures."),
+        None => format!("{works}."),
+        Some(0) => format!("{works}, but one more failure could make the cluster unavailable."),
+        Some(1) => format!("{works}, and the cluster can tolerate one more {noun} failure."),
+        Some(spare) => format!("{works}, and the cluster can tolerate {spare} more {noun} failures."),
     };
     // etcd clients need only one member, and may never reach the others. That must not conceal a known problem.
     let hidden = (seen.product != Product::Etcd || seen.troubles.is_empty()).then_some(Hidden);
@@ -163,22 +164,24 @@ pub fn judge(seen: &Observation) -> ClusterHealth {
         (None, Some(trouble)) => {
             health(State::Degraded, &format!("{consequence} {}", trouble.what), (trouble.action.clone(), None), spare)
         }
-        (None, None) if unchecked.is_empty() => health(State::Healthy, &healthy(spare, noun), Action::default(), spare),
+        (None, None) if unchecked.is_empty() => health(State::Healthy, &healthy(seen, spare), Action::default(), spare),
         (None, None) => {
             let action = format!("Find out why {} could not be queried.", seen.names(&unchecked, "and"));
-            let consequence = format!("Writes work, but the health of some {noun}s is unknown.");
+            let consequence = format!("{works}, but the health of some {noun}s is unknown.");
             health(State::Unknown, &consequence, (action, None), None)
         }
     }
 }
 
 /// The consequence for a cluster in which nothing has failed.
-fn healthy(spare: Option<usize>, noun: &str) -> String {
+fn healthy(seen: &Observation, spare: Option<usize>) -> String {
+    let noun = seen.product.noun();
+    let serves = if seen.is_standby { "Read-only standby" } else { "Accepting writes" };
     match spare {
-        None => "Accepting writes.".to_owned(),
-        Some(0) => format!("Accepting writes. The cluster cannot tolerate a {noun} failure."),
-        Some(1) => format!("Accepting writes. The cluster can tolerate one {noun} failure."),
-        Some(spare) => format!("Accepting writes. The cluster can tolerate {spare} {noun} failures."),
+        None => format!("{serves}."),
+        Some(0) => format!("{serves}. The cluster cannot tolerate a {noun} failure."),
+        Some(1) => format!("{serves}. The cluster can tolerate one {noun} failure."),
+        Some(spare) => format!("{serves}. The cluster can tolerate {spare} {noun} failures."),
     }
 }
 

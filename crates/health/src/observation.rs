@@ -21,6 +21,8 @@ pub struct Observation {
     pub troubles: Vec<Trouble>,
     /// What to do if a majority is permanently lost, as an imperative in lower case.
     pub recovery: String,
+    /// True if the cluster rejects writes on purpose, because it follows another one.
+    pub is_standby: bool,
 }
 
 /// A member of a cluster.

@@ -4,6 +4,7 @@ use std::error::Error;
 use std::sync::Arc;
 
 use kontiki_kv::{Failure, KvError, OperationError};
+use kontiki_store::standby::READ_ONLY;
 use kontiki_store::tenants::TenantError;
 use kontiki_store::{StoreError, VERIFY_ONLY};
 use tonic::{Code, Status};
@@ -68,6 +69,7 @@ pub(crate) fn store(error: StoreError) -> Status {
             Code::Unavailable
         }
         StoreError::Storage(reason) if reason == VERIFY_ONLY => return Status::unknown(format!("auth: {reason}")),
+        StoreError::Storage(reason) if reason == READ_ONLY => Code::FailedPrecondition,
         // Not an error of etcd's: this member has a problem, and the client should use another one.
         StoreError::Storage(_) => Code::Unavailable,
         StoreError::TooManyRequests => Code::ResourceExhausted,

@@ -37,6 +37,7 @@ mod serve;
 mod services;
 mod share;
 mod shared;
+mod standby_support;
 mod tenant_call;
 mod tenant_connections;
 mod tenant_names;
@@ -51,6 +52,8 @@ pub use convert::{delete_range_request, put_request, txn_request};
 pub use identity::peer_objection;
 pub use kontiki_rpc_server::{Limits, ListenSocket, Listener, raise_open_files_limit};
 pub use memory::TENANT_REQUEST_MEMORY_DEFAULT;
+#[doc(hidden)]
+pub use methods::STANDBY_PATH;
 pub use methods::calls;
 pub use metrics::registry::{MetricFamily, MetricKind, metric_families};
 pub use options::{Console, Feature, ServerOptions, Versions};

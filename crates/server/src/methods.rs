@@ -59,6 +59,7 @@ pub(crate) enum Method {
     Resign,
     HealthCheck,
     HealthWatch,
+    Standby,
 }
 
 /// The number of messages in each direction.
@@ -89,8 +90,12 @@ const fn row(method: Method, path: &'static str, kind: Kind, gateway: &'static [
     MethodInfo { method, path, kind, gateway }
 }
 
+/// The one call that etcd does not have. Only `kontiki standby` uses it.
+#[doc(hidden)]
+pub const STANDBY_PATH: &str = "/kontiki.Standby/Call";
+
 /// Number of methods.
-pub(crate) const METHOD_COUNT: usize = 51;
+pub(crate) const METHOD_COUNT: usize = 52;
 
 /// The table, in the order of [`Method`]. Lookups are linear, so the most frequent methods come first.
 #[rustfmt::skip]
@@ -149,6 +154,7 @@ pub(crate) static METHODS: [MethodInfo; METHOD_COUNT] = {
         row(M::Resign, "/v3electionpb.Election/Resign", Unary, &["/v3/election/resign"]),
         row(M::HealthCheck, "/grpc.health.v1.Health/Check", Unary, &[]),
         row(M::HealthWatch, "/grpc.health.v1.Health/Watch", ServerStream, &[]),
+        row(M::Standby, STANDBY_PATH, Unary, &[]),
     ]
 };
 

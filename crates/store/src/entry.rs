@@ -6,6 +6,7 @@
 
 use bytes::{Buf, BufMut, Bytes};
 use kontiki_engine::COMMAND;
+use kontiki_kv::standby::StandbyCommand;
 use kontiki_kv::{Command, DecodeError, Proposer, Subject};
 
 use crate::{bootstrap, fence};
@@ -33,6 +34,27 @@ pub(crate) fn encode_entry_in(
     cost: u64,
 ) -> Bytes {
     let mut out = Vec::with_capacity(HEADER_BYTES + cost as usize);
+    write_header(&mut out, epoch, member, token, proposer);
+    command.append_to(&mut out);
+    Bytes::from(out)
+}
+
+/// The same for the command of a standby.
+pub(crate) fn encode_standby_entry(
+    epoch: u64,
+    member: u64,
+    token: u64,
+    proposer: &Proposer,
+    command: &StandbyCommand,
+) -> Bytes {
+    let mut out = Vec::new();
+    write_header(&mut out, epoch, member, token, proposer);
+    out.put_u8(STANDBY);
+    out.put_slice(&command.encode());
+    Bytes::from(out)
+}
+
+fn write_header(out: &mut Vec<u8>, epoch: u64, member: u64, token: u64, proposer: &Proposer) {
     out.put_u8(COMMAND);
     out.put_u64_le(member);
     out.put_u64_le(token);
@@ -40,13 +62,11 @@ pub(crate) fn encode_entry_in(
         out.put_u8(EPOCH);
         out.put_u64_le(epoch);
     }
-    write_proposer(&mut out, proposer);
-    command.append_to(&mut out);
-    Bytes::from(out)
+    write_proposer(out, proposer);
 }
 
 /// Reads the payload of an entry: the member and the token of the client that waits for the result, and the command.
-/// None for Raft's own entries, for the one that founds the tenants, and for fences.
+/// None for Raft's own entries, for the one that founds the tenants, for fences, and for the commands of a standby.
 ///
 /// # Errors If the bytes are not a command of this version.
 pub fn decode_entry(payload: &Bytes) -> Result<Option<(u64, u64, Command)>, DecodeError> {
@@ -57,12 +77,15 @@ pub fn decode_entry(payload: &Bytes) -> Result<Option<(u64, u64, Command)>, Deco
     {
         return Ok(None);
     }
-    let Proposal { member, token, command, .. } = Proposal::read(payload.slice(1..))?;
-    Ok(Some((member, token, command)))
+    match Proposal::read(payload.slice(1..)) {
+        Ok(Proposal { member, token, command, .. }) => Ok(Some((member, token, command))),
+        Err(_) if StandbyProposal::read(payload.slice(1..)).is_some() => Ok(None),
+        Err(error) => Err(error),
+    }
 }
 
 /// A command with all that is in front of it.
-pub(crate) struct Proposal {
+pub(crate) struct Proposal<C = Command> {
     /// The member where a client waits for the result.
     pub member: u64,
     /// Identifies that client.
@@ -70,26 +93,68 @@ pub(crate) struct Proposal {
     /// The epoch in which that client was admitted to its tenant.
     pub epoch: u64,
     pub proposer: Proposer,
-    pub command: Command,
+    pub command: C,
 }
 
 impl Proposal {
     /// Reads an entry without the engine's tag.
-    pub fn read(mut bytes: Bytes) -> Result<Proposal, DecodeError> {
-        if bytes.len() < HEADER_BYTES - 1 {
-            return Err(DecodeError::Length { offset: bytes.len() });
-        }
-        let (member, token) = (bytes.get_u64_le(), bytes.get_u64_le());
-        let mut epoch = 0;
-        if bytes.first() == Some(&EPOCH) {
-            bytes.advance(1);
-            epoch = bytes.try_get_u64_le().map_err(|_| DecodeError::Length { offset: HEADER_BYTES })?;
-        }
-        let (proposer, command) = read_body(&bytes)?;
-        Ok(Proposal { member, token, epoch, proposer, command })
+    pub fn read(bytes: Bytes) -> Result<Proposal, DecodeError> {
+        let Proposal { member, token, epoch, proposer, command } = read_header(bytes)?;
+        Ok(Proposal { member, token, epoch, proposer, command: Command::decode(&command)? })
     }
 }
 
+/// The command of a standby, with all that is in front of it.
+pub(crate) struct StandbyProposal {
+    /// Its command is the encoded one.
+    pub header: Proposal<Bytes>,
+    pub command: StandbyCommand,
+}
+
+impl StandbyProposal {
+    /// Reads an entry without the engine's tag. None for other entries.
+    pub fn read(bytes: Bytes) -> Option<StandbyProposal> {
+        let header = read_header(bytes).ok()?;
+        let command = StandbyCommand::decode(header.command.strip_prefix(&[STANDBY])?)?;
+        Some(StandbyProposal { header, command })
+    }
+}
+
+/// True if an entry without the engine's tag is a proposal of either kind.
+pub(crate) fn is_proposal(bytes: &Bytes) -> bool {
+    Proposal::read(bytes.clone()).is_ok() || StandbyProposal::read(bytes.clone()).is_some()
+}
+
+/// True if an entry without the engine's tag adds data, and so must not be accepted by a full disk.
+pub(crate) fn takes_space(bytes: &Bytes) -> bool {
+    match Proposal::read(bytes.clone()) {
+        Ok(proposal) => kontiki_kv::cost(&proposal.command) > 0,
+        Err(_) => StandbyProposal::read(bytes.clone()).is_some_and(|proposal| proposal.command.cost() > 0),
+    }
+}
+
+/// Reads everything but the command.
+fn read_header(mut bytes: Bytes) -> Result<Proposal<Bytes>, DecodeError> {
+    let length = bytes.len();
+    if length < HEADER_BYTES - 1 {
+        return Err(DecodeError::Length { offset: length });
+    }
+    let (member, token) = (bytes.get_u64_le(), bytes.get_u64_le());
+    let mut epoch = 0;
+    if bytes.first() == Some(&EPOCH) {
+        bytes.advance(1);
+        epoch = bytes.try_get_u64_le().map_err(|_| DecodeError::Length { offset: HEADER_BYTES })?;
+    }
+    let mut proposer = Proposer::Anonymous;
+    if bytes.first() == Some(&PROPOSER) {
+        bytes.advance(1);
+        proposer = read_proposer(&mut bytes).ok_or(DecodeError::Length { offset: length - bytes.len() })?;
+    }
+    Ok(Proposal { member, token, epoch, proposer, command: bytes })
+}
+
+/// Begins the command of a standby, where another command would begin with its version.
+const STANDBY: u8 = 0x84;
 /// Begins an epoch, where a command would begin with its version.
 const EPOCH: u8 = 0x83;
 /// Begins a proposer, where a command would begin with its version.
@@ -112,22 +177,6 @@ fn write_proposer(out: &mut Vec<u8>, proposer: &Proposer) {
     }
 }
 
-/// Reads a proposer, if there is one, and the command.
-///
-/// # Errors
-/// Where the bytes are neither.
-fn read_body(body: &Bytes) -> Result<(Proposer, Command), DecodeError> {
-    let mut rest = body.clone();
-    let proposer = match body.first() {
-        Some(&PROPOSER) => {
-            rest.advance(1);
-            read_proposer(&mut rest).ok_or(DecodeError::Length { offset: body.len() - rest.len() })?
-        }
-        _ => Proposer::Anonymous,
-    };
-    Ok((proposer, Command::decode(&rest)?))
-}
-
 fn read_proposer(rest: &mut Bytes) -> Option<Proposer> {
     match rest.try_get_u8().ok()? {
         MEMBER => Some(Proposer::Member),
@@ -148,6 +197,24 @@ fn read_proposer(rest: &mut Bytes) -> Option<Proposer> {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
+
+    fn read_body(body: &Bytes) -> Result<(Proposer, Command), DecodeError> {
+        let proposal = Proposal::read([&[0; HEADER_BYTES - 1][..], body].concat().into())?;
+        Ok((proposal.proposer, proposal.command))
+    }
+
+    #[test]
+    fn the_entry_of_a_standby_is_told_from_other_commands_and_from_truncated_entries() {
+        let command = StandbyCommand { epoch: 9, action: kontiki_kv::standby::Action::Compact { revision: 300 } };
+        let payload = encode_standby_entry(5, 3, 4, &Proposer::Member, &command);
+        assert_eq!(payload[HEADER_BYTES + 11..], [STANDBY, 1, 9, 6, 0xd8, 4], "the format has changed");
+        let read = StandbyProposal::read(payload.slice(1..)).unwrap();
+        assert_eq!((read.header.member, read.header.token, read.header.epoch, read.command), (3, 4, 5, command));
+        assert_eq!(decode_entry(&payload).unwrap(), None);
+        for length in 1..payload.len() {
+            assert!(!is_proposal(&payload.slice(1..length)), "{length}");
+        }
+    }
 
     #[test]
     fn proposers_come_back_and_bad_bytes_are_refused() {

@@ -74,6 +74,8 @@ pub mod planted;
 pub mod recovery;
 mod slow;
 mod snapshot_file;
+#[doc(hidden)]
+pub mod standby;
 mod start;
 mod status;
 mod store;

@@ -22,6 +22,7 @@ use crate::error::{StopReason, StoreError};
 use crate::leases::Renewals;
 use crate::membership::ChangeRequests;
 use crate::slow::SlowApplies;
+use crate::standby::Mode;
 use crate::status::{Conflict, Counters, Leadership};
 use crate::watch::{Hub, OnError, WatchStream};
 
@@ -114,6 +115,10 @@ pub struct Link {
     pub isolated: AtomicBool,
     /// True if the alarm CORRUPT names this member, or nobody.
     pub accused: AtomicBool,
+    /// What the state that clients read allows them.
+    pub mode: watch::Sender<Mode>,
+    /// False if the mode is [`Mode::Primary`], so that ordinary calls need no lock.
+    pub is_restricted: AtomicBool,
     /// Knows whether the data directory is still in its place. A simulated member has none.
     pub files: OnceLock<DirectoryWatch>,
     lineage_name: Mutex<Option<LineageName>>,
@@ -181,6 +186,7 @@ impl Link {
     /// Tokens begin at a random number in each life of a process, so an entry from an earlier life answers nobody.
     pub fn new(reader: Reader, first_token: u64, hub: Hub, configuration: Arc<Configuration>) -> Link {
         let auth_enabled = AtomicBool::new(reader.auth_status().0);
+        let mode = Mode::of(&reader);
         Link {
             proposals: Mutex::default(),
             reads: Mutex::default(),
@@ -202,6 +208,8 @@ impl Link {
             conflicts: Mutex::default(),
             isolated: AtomicBool::new(false),
             accused: AtomicBool::new(false),
+            mode: watch::Sender::new(mode),
+            is_restricted: AtomicBool::new(mode != Mode::Primary),
             files: OnceLock::new(),
             lineage_name: Mutex::default(),
             sweep_wanted: AtomicI64::new(0),
@@ -232,6 +240,13 @@ impl Link {
     /// Reads again if authentication is enabled.
     pub fn follow_auth(&self) {
         self.auth_enabled.store(self.reader().auth_status().0, Relaxed);
+    }
+
+    /// Reads the mode again.
+    pub fn follow_mode(&self) {
+        let mode = Mode::of(&self.reader());
+        self.mode.send_if_modified(|known| std::mem::replace(known, mode) != mode);
+        self.is_restricted.store(mode != Mode::Primary, Relaxed);
     }
 
     /// The name of the lineage, if it is known.
@@ -309,6 +324,7 @@ impl Link {
     pub fn replace_reader(&self, reader: Reader) {
         self.current.replace(reader);
         self.follow_auth();
+        self.follow_mode();
         self.note_members();
     }
 

@@ -28,7 +28,7 @@ use self::snapshot_requests::SnapshotRequests;
 use crate::calls::{Call, Report};
 use crate::data_dir::StateDir;
 use crate::digests::CorruptionCheck;
-use crate::entry::{GROUP, Proposal, encode_entry_in};
+use crate::entry::{self, GROUP, encode_entry_in};
 use crate::error::{StopReason, StoreError};
 use crate::fence;
 use crate::leases::{LeaseAnswer, LeaseClock};
@@ -102,6 +102,8 @@ pub struct StoreMachine {
     founders: Option<Arc<Configuration>>,
     /// The highest [fence] among the applied entries.
     fence: u64,
+    /// True if the applied entries have made the store a standby.
+    is_standby: bool,
 }
 
 /// The result of a finished checkpoint.
@@ -186,6 +188,7 @@ impl StoreMachine {
             published,
             founders: None,
             fence: 0,
+            is_standby: false,
         };
         machine.follow_alarms();
         machine.read_checkpoint_metadata();
@@ -219,12 +222,13 @@ impl StoreMachine {
         self.link.hub.backlog()
     }
 
-    /// Takes the founders and the fence from the last checkpoint, when the state is that checkpoint.
+    /// Takes the founders, the fence and the role from the last checkpoint, when the state is that checkpoint.
     fn read_checkpoint_metadata(&mut self) {
         self.founders = bootstrap::decode_checkpoint(&self.kv.opaque()).and_then(|(_, founders)| founders);
         self.publish_founders();
         (_, self.fence) = fence::split_checkpoint(&self.kv.opaque());
         self.publish_fence();
+        self.read_standby();
     }
 
     /// A state that is being repaired has a lower fence for a while, which must not let clients back in.
@@ -383,6 +387,7 @@ impl StateMachine for StoreMachine {
         self.checkpointed = meta_of(&self.kv)?;
         (self.lost, self.shown, self.founders) = (true, Some(shown), None);
         self.fence = 0;
+        self.is_standby = false;
         (self.leading, self.unreadable) = (false, None);
         self.clock.follow();
         self.scrub = Arc::new(Mutex::new(self.kv.scrub()));
@@ -474,7 +479,9 @@ impl StateMachine for StoreMachine {
         let leads = leadership.role == RoleKind::Leader;
         if leads && !(self.leading && self.term == leadership.term.0) {
             self.link.tokens.learn(self.kv.reader().token_digests(), now);
-            self.clock.lead(now, self.options.election_timeout);
+            if !self.is_standby {
+                self.clock.lead(now, self.options.election_timeout);
+            }
         } else if !leads && !planted(bug::FORMER_LEADER_PROPOSES) {
             self.clock.follow();
         }
@@ -519,17 +526,18 @@ impl StateMachine for StoreMachine {
         {
             self.link.counters.proposals_failed.fetch_add(1, Relaxed);
             self.link.answer_proposals(std::iter::once((token, Err(answer))));
+            self.link.answer_call(token, None); // the follower of a standby waits there
         }
     }
 
     fn accepts(&self, command: &Bytes) -> bool {
-        Proposal::read(command.clone()).is_ok()
+        entry::is_proposal(command)
             || bootstrap::decode_entry(command).is_some()
             || fence::decode_entry(command).is_some()
     }
 
     fn takes_space(&self, command: &Bytes) -> bool {
-        Proposal::read(command.clone()).is_ok_and(|proposal| kontiki_kv::cost(&proposal.command) > 0)
+        entry::takes_space(command)
     }
 
     fn is_low_on_space(&self) -> bool {
@@ -670,5 +678,6 @@ mod resting;
 mod rests;
 mod shrinking;
 pub(crate) mod snapshot_requests;
+mod standby;
 #[cfg(test)]
 mod tests;

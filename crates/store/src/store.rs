@@ -25,6 +25,7 @@ use crate::link::{Applied, Link, Waiter};
 use crate::machine::StoreMachine;
 use crate::mailbox::{Mailbox, Request};
 use crate::options::MembershipOptions;
+use crate::standby::Mode;
 use crate::status::Leadership;
 use crate::watch::{OnError, WatchStream};
 
@@ -36,6 +37,7 @@ mod leadership;
 mod leases;
 mod members;
 mod snapshots;
+mod standby;
 mod status;
 
 pub use auth::{Caller, ChangeAuth};
@@ -154,6 +156,9 @@ impl Store {
     /// may still be committed later.
     pub async fn propose(&self, command: Command) -> Result<Applied, StoreError> {
         let parts = &*self.0;
+        if self.mode() != Mode::Primary && command.changes_data() {
+            Box::pin(self.until_writable()).await?;
+        }
         let cost = kontiki_kv::cost(&command);
         match &command {
             // etcd's quota exempts users and roles, but a tenant shares the disk and the memory with others.
@@ -195,16 +200,13 @@ impl Store {
         if parts.link.counters.low_space.load(Relaxed) {
             return Err(StoreError::Operation(OperationError::NoSpace));
         }
-        // The size after the engine's last turn: the state itself may be locked while commands are applied.
-        let size = parts.link.counters.state_bytes.load(Relaxed).saturating_add(cost);
-        let quota = parts.quota.load(Relaxed);
-        if quota <= 0 || i64::try_from(size).unwrap_or(i64::MAX) < quota {
+        if !self.exceeds_quota(cost) {
             return Ok(());
         }
         let member = parts.identity.member_id;
         if !parts.link.reader().alarms()?.contains(&(member, Alarm::NoSpace)) {
             tracing::warn!(
-                quota,
+                quota = parts.quota.load(Relaxed),
                 tenant_id = parts.tenant_id(),
                 "the database has reached its quota; raising the NOSPACE alarm"
             );
@@ -212,6 +214,13 @@ impl Store {
             Box::pin(own.propose(Command::Alarm { raise: true, member, alarm: Alarm::NoSpace })).await?;
         }
         Err(StoreError::Operation(OperationError::NoSpace))
+    }
+
+    fn exceeds_quota(&self, cost: u64) -> bool {
+        // The size after the engine's last turn: the state itself may be locked while commands are applied.
+        let size = self.0.link.counters.state_bytes.load(Relaxed).saturating_add(cost);
+        let quota = self.0.quota.load(Relaxed);
+        quota > 0 && i64::try_from(size).unwrap_or(i64::MAX) >= quota
     }
 
     /// Waits until this member's state contains everything that was committed before the call (ReadIndex in the Raft

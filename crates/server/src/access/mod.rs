@@ -81,9 +81,15 @@ impl Pass {
         }
     }
 
-    /// Checks that a read may still be answered: users and roles must be the same as when it was allowed. This member
-    /// may learn of an earlier change only while it reads. After this error, clients retry.
+    /// Checks that a read may still be answered. This member may learn of an earlier change only while it reads, such as
+    /// a cutover to a standby. After these errors, clients retry.
     pub(crate) fn confirm(&self, server: &Server) -> Result<(), Status> {
+        server.store.check_readable().map_err(errors::store)?;
+        self.confirm_permissions(server)
+    }
+
+    /// Checks that users and roles are the same as when the call was allowed.
+    pub(crate) fn confirm_permissions(&self, server: &Server) -> Result<(), Status> {
         let holds = match self {
             Pass::Open => !server.store.auth_enabled(),
             Pass::As(admitted) => admitted.subject.revision >= server.store.reader().auth_status().1,
@@ -138,7 +144,8 @@ async fn decide<R: NeedsPermission>(server: &Server, method: Method, request: &R
         audit::refused(method, &subject.user, &needs, status.message());
         return Err(status);
     }
-    if rule(method) == Rule::Root {
+    // A follower makes many calls per second.
+    if rule(method) == Rule::Root && method != Method::Standby {
         audit::carried_out(method, &subject.user);
     }
     let store = server.store.acting_for(Proposer::User(subject.clone()));

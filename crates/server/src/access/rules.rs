@@ -43,6 +43,7 @@ pub(super) fn rule(method: Method) -> Rule {
         | Method::HashKv
         | Method::Snapshot
         | Method::MoveLeader
+        | Method::Standby
         | Method::Downgrade => Rule::Root,
         Method::AuthStatus | Method::Authenticate => Rule::Everybody,
         Method::UserGet | Method::RoleGet => Rule::Request,

@@ -20,7 +20,8 @@ use crate::memory::footprint::{self, Extent};
 use crate::methods::Method;
 use crate::services::long_range::{LongRange, Ranged};
 use crate::services::{
-    auth, cluster, compact, delete_range, election, health, lease, lock, maintenance, pair_wire, put, range, txn,
+    auth, cluster, compact, delete_range, election, health, lease, lock, maintenance, pair_wire, put, range, standby,
+    txn,
 };
 use crate::shared::Server;
 use crate::shared::memory::Reservation;
@@ -267,6 +268,7 @@ async fn rare<C: Codec>(server: &Arc<Server>, method: Method, body: Bytes) -> Re
         Method::RoleGrantPermission => respond!(C, server, method, body, auth::role_grant_permission),
         Method::RoleRevokePermission => respond!(C, server, method, body, auth::role_revoke_permission),
         Method::HealthCheck => C::encode(&health::check_at(server, C::decode(body)?)?),
+        Method::Standby => Box::pin(standby::call(server, body)).await,
         Method::Lock => respond!(C, server, method, body, lock::lock),
         Method::Unlock => respond!(C, server, method, body, lock::unlock),
         Method::Campaign => respond!(C, server, method, body, election::campaign),

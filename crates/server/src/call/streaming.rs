@@ -11,12 +11,12 @@ use http::Request;
 use kontiki_rpc_server::memory::RequestStream;
 use tonic::{Code, Status};
 
-use crate::access;
 use crate::grpc::{self, MessageReader, Metadata, ResponseStream, within};
 use crate::methods::{Method, MethodInfo};
 use crate::services::{election, health, lease_keep_alive, range_stream, snapshot, watch};
 use crate::shared::{Server, Terms};
 use crate::traces::Span;
+use crate::{access, errors};
 
 /// A stream whose response headers have been sent.
 struct Stream {
@@ -103,6 +103,7 @@ impl Stream {
                 biased;
                 status = server.leaderless(), if terms.needs_leader => Err(status),
                 status = server.stopped() => Err(status),
+                error = Box::pin(server.store.until_replaced()), if method.shows_data() => Err(errors::store(error)),
                 result = serve(server, *method, requests, responses) => result,
             }
         });

@@ -81,6 +81,7 @@ pub(crate) fn of_method(method: Method) -> Extent {
     match method {
         Method::LeaseLeases | Method::UserGet | Method::UserList | Method::RoleGet | Method::RoleList => Extent::RANGE,
         Method::Leader | Method::Alarm => Extent::VALUE,
+        Method::Standby => Extent::LIST,
         // The other responses are short, or repeat a part of the request.
         _ => Extent::NOTHING,
     }

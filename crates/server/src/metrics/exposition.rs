@@ -13,7 +13,7 @@ use tonic::Code;
 use super::registry::HANDLING_BOUNDS;
 use super::tenants::{self, Listed};
 use super::text::Text;
-use super::{CODES, Check, Metrics};
+use super::{CODES, Check, Metrics, standby};
 use crate::methods::{METHODS, Method};
 use crate::options::{Feature, Versions};
 
@@ -56,6 +56,7 @@ pub(crate) fn render(sources: &Sources<'_>) -> String {
     text.value("etcd_server_slow_apply_total", store.slow_applies().count());
     disk(&mut text, &statistics);
     backups(&mut text, store.backups());
+    standby::write(&mut text, store, host.as_deref());
     mvcc(&mut text, metrics, store, &statistics);
     leases(&mut text, &statistics);
     network(&mut text, metrics, status.member_id, &statistics);

@@ -3,6 +3,7 @@
 
 pub(crate) mod exposition;
 pub(crate) mod registry;
+mod standby;
 mod tenants;
 mod text;
 mod timed;

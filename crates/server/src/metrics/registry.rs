@@ -4,6 +4,7 @@
 mod debugging;
 mod family;
 mod server;
+mod standby;
 mod storage;
 
 use kontiki_rpc_server::metrics::duties::{GAUGES, Gauge};
@@ -30,6 +31,7 @@ static FAMILIES: &[&[MetricFamily]] = &[
     server::GRPC,
     server::PROCESS,
     server::OURS,
+    standby::STANDBY,
     &DUTIES,
 ];
 

@@ -7,7 +7,7 @@ use kontiki_kv::{Alarm, Command, Reply};
 use kontiki_store::DowngradeAction;
 use tonic::Status;
 
-use crate::duties::DutyReport;
+use crate::duties::{DutyReport, standby_notes};
 use crate::services::propose::{mismatch, propose};
 use crate::shared::Server;
 use crate::{convert, errors};
@@ -44,6 +44,7 @@ pub(crate) fn status(server: &Server) -> rpc::StatusResponse {
 pub(crate) fn status_with_duties(server: &Server) -> rpc::StatusResponse {
     let mut status = status(server);
     status.errors.extend(DutyReport::of(server).errors());
+    status.errors.extend(standby_notes(server));
     status
 }
 

@@ -19,6 +19,7 @@ pub(crate) mod queue;
 pub(crate) mod range;
 pub(crate) mod range_stream;
 pub(crate) mod snapshot;
+pub(crate) mod standby;
 pub(crate) mod txn;
 pub(crate) mod watch;
 pub(crate) mod watch_session;

@@ -55,10 +55,28 @@ impl Server {
 
     /// Fails if the tenant's users and roles may not grow.
     pub(crate) fn check_auth_limit(&self) -> Result<(), Status> {
+        if self.tenant.is_some() { self.check_auth_bytes(self.store.reader().auth_bytes()) } else { Ok(()) }
+    }
+
+    /// Fails if the tenant's users and roles may not take this much memory.
+    pub(crate) fn check_auth_bytes(&self, bytes: usize) -> Result<(), Status> {
         let bytes_max = self.settings.budgets.bytes / AUTH_DIVISOR;
-        if self.tenant.is_some() && self.store.reader().auth_bytes() >= bytes_max {
+        if bytes >= bytes_max {
             return Err(Status::resource_exhausted(format!(
                 "kontiki: this tenant's users and roles have reached their limit of {} MiB; delete some, or raise \
+                 --tenant-request-memory",
+                bytes_max >> 20
+            )));
+        }
+        Ok(())
+    }
+
+    /// Fails if a standby's revision of this size would not fit into the tenant's memory budget when it is applied.
+    pub(crate) fn check_staged_bytes(&self, bytes: u64) -> Result<(), Status> {
+        let bytes_max = self.settings.budgets.bytes;
+        if bytes > bytes_max as u64 {
+            return Err(Status::resource_exhausted(format!(
+                "kontiki: a revision of the source is larger than this tenant's memory budget of {} MiB; raise \
                  --tenant-request-memory",
                 bytes_max >> 20
             )));

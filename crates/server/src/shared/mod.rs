@@ -269,6 +269,11 @@ impl Server {
         {
             return Err(errors::store(differs));
         }
+        if let Err(unreadable) = self.store.check_readable()
+            && info.method.shows_data()
+        {
+            return Err(errors::store(unreadable));
+        }
         if metadata.needs_leader && !self.has_leader() {
             return Err(no_leader());
         }

@@ -106,6 +106,11 @@ impl Server {
         })
     }
 
+    /// The store that knows the members.
+    pub(crate) fn cluster(&self) -> &Store {
+        self.tenant.as_ref().map_or(&self.store, |scope| &scope.cluster)
+    }
+
     /// Moves a tenant's call to its bulk lane, because the cost of the call grows with the tenant's data.
     pub(crate) async fn begin_bulk(&self) -> Result<(), Status> {
         self.begin_ranges(Breadth::Wide).await

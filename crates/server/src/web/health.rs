@@ -44,6 +44,9 @@ struct Told {
     /// True if it runs in strict identity mode.
     #[prost(bool, tag = "9")]
     is_strict: bool,
+    /// True if its version can apply the log entries of a standby.
+    #[prost(bool, tag = "10")]
+    knows_standbys: bool,
 }
 
 /// Lets the other members ask this one, until the future is dropped.
@@ -59,6 +62,7 @@ pub(crate) async fn offer(server: Arc<Server>) {
                 unconnected: unconnected(&it),
                 knows_tenants: true,
                 reads_fences: true,
+                knows_standbys: true,
                 is_strict: !it.settings.administrators.is_empty(),
             };
             server.upgrade().map(told).unwrap_or_default().encode_to_vec().into()

@@ -108,6 +108,7 @@ fn advice(duty: Duty) -> (&'static str, &'static str) {
              it remove its safe point. Otherwise, check the store's log.",
             sharded::GARBAGE_COLLECTION,
         ),
+        Duty::Standby => ("Check the store's log.", sharded::DUTY_OVERDUE),
         Duty::Compaction | Duty::Scrub => (
             "Check that the store's disk is responding and has free space, and that its data directory is in place.",
             sharded::DUTY_OVERDUE,

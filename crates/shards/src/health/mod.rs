@@ -342,6 +342,7 @@ fn conclude(
         broken_links,
         troubles: refusals.map(|finding| trouble(true, finding)).chain(problems).collect(),
         recovery: "run `kontiki ranges recover`".to_owned(),
+        is_standby: false,
     };
     let policy = Policy::read(marks);
     let survival = if ranges.is_empty() { Vec::new() } else { survival(status.clone(), &ranges, &policy, checkups) };

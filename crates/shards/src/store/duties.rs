@@ -19,6 +19,7 @@ impl Store {
             Duty::Backup => Some(backups.as_ref()?.backup.clone()),
             Duty::ChangeLog => backups.as_ref()?.change_log.clone(),
             Duty::Scrub => self.scrub_status(),
+            Duty::Standby => None, // only the etcd store has standbys
             Duty::ReReplication | Duty::ResolvedTimestamp | Duty::GarbageCollection | Duty::Compaction => {
                 self.0.jobs.status(duty)
             }

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use kontiki_engine::{Payload, decode_payload};
+use kontiki_kv::standby::Action;
 use kontiki_kv::{
     Alarm, Command, Compare, CompareResult, CompareTarget, DeleteRangeRequest, KeyRange, MemberCommand, Proposer,
     PutRequest, RequestOp, TxnRequest,
@@ -9,7 +10,7 @@ use kontiki_kv::{
 use kontiki_raft::{Configuration, NodeId};
 
 use super::record::{DumpRecord, DumpValue};
-use crate::entry::Proposal;
+use crate::entry::{Proposal, StandbyProposal};
 use crate::{bootstrap, fence};
 
 /// The content of an entry, or the reason why it cannot be read.
@@ -25,9 +26,14 @@ pub(super) fn payload(payload: &Bytes) -> Result<DumpRecord, String> {
             if let Some(epoch) = fence::decode_entry(&bytes) {
                 return Ok(DumpRecord::new("fence").with("epoch", epoch));
             }
-            let Proposal { member, proposer, command, .. } =
-                Proposal::read(bytes).map_err(|error| error.to_string())?;
-            let record = self::command(&command).with("proposed_at", DumpValue::Id(member));
+            let (record, member, proposer) = match StandbyProposal::read(bytes.clone()) {
+                Some(StandbyProposal { header, command }) => (standby(&command.action), header.member, header.proposer),
+                None => {
+                    let proposal = Proposal::read(bytes).map_err(|error| error.to_string())?;
+                    (command(&proposal.command), proposal.member, proposal.proposer)
+                }
+            };
+            let record = record.with("proposed_at", DumpValue::Id(member));
             Ok(match proposer {
                 Proposer::User(subject) => record.with("user", &*subject.user),
                 Proposer::Member | Proposer::Anonymous => record,
@@ -88,6 +94,15 @@ fn command(command: &Command) -> DumpRecord {
             .with("client_urls", member.client_urls.join(",")),
         Command::Auth(command) => DumpRecord::new(command.kind()),
         Command::Membership(command) => membership(command),
+    }
+}
+
+fn standby(action: &Action) -> DumpRecord {
+    let record = DumpRecord::new(action.kind());
+    match action {
+        Action::Replay(replay) => record.with("after", replay.after).with("until", replay.until),
+        Action::Compact { revision } => record.with("revision", *revision),
+        _ => record,
     }
 }
 

@@ -8,6 +8,7 @@ use kontiki_kv::{Command, Kv, Outcome, Reply};
 use kontiki_world::Clock;
 
 use super::execute::{Batch, Executed, Executor};
+use super::standby::ExecutedForStandby;
 use super::{StoreMachine, kv_failure};
 use crate::error::StoreError;
 use crate::link::{Applied, Link};
@@ -89,7 +90,8 @@ impl StoreMachine {
 
     /// Everything that follows the change of the state.
     fn conclude(&mut self, batch: Batch) -> Result<(), MachineError> {
-        let Batch { mut executed, configuration, failed, founders, fence, fenced_out, digests } = batch;
+        let Batch { mut executed, mut for_standby, configuration, failed, founders, fence, fenced_out, digests } =
+            batch;
         if fence > self.fence {
             self.fence = fence;
             self.publish_fence();
@@ -107,7 +109,14 @@ impl StoreMachine {
             self.link.configuration.send_replace(configuration);
             self.link.note_members();
         }
-        self.publish(&mut executed);
+        let mut published = 0;
+        for ExecutedForStandby { position, outcome, .. } in &mut for_standby {
+            self.publish(&mut executed[published..*position]);
+            self.publish_for_standby(outcome);
+            published = *position;
+        }
+        self.publish(&mut executed[published..]);
+        self.answer_followers(for_standby);
         self.answer(executed);
         if !fenced_out.is_empty() {
             self.link.answer_proposals(fenced_out.into_iter().map(|token| (token, Err(StoreError::Stopped))));

@@ -55,5 +55,6 @@ impl StoreMachine {
         let alarms = self.kv.reader().alarms().unwrap_or_default(); // clients get the error of a damaged state
         let is_named = [self.options.member_id, NOBODY].iter().any(|id| alarms.contains(&(*id, Alarm::Corrupt)));
         self.link.accused.store(is_named, Relaxed);
+        self.link.follow_mode(); // the fence of a cutover is an alarm too
     }
 }

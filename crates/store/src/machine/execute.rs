@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use kontiki_engine::{Committed, MachineError};
-use kontiki_kv::{Command, Kv, MemberCommand, Outcome};
+use kontiki_kv::{Command, Kv, KvError, MemberCommand, Outcome};
 use kontiki_raft::{Configuration, NodeId};
 use kontiki_world::Clock;
 
+use super::standby::ExecutedForStandby;
 use super::{failure, kv_failure};
 use crate::digests::CorruptionCheck;
-use crate::entry::Proposal;
+use crate::entry::{Proposal, StandbyProposal};
 use crate::link::Link;
 use crate::{bootstrap, fence};
 
@@ -29,6 +30,8 @@ pub(super) struct Executed {
 #[derive(Default)]
 pub(super) struct Batch {
     pub executed: Vec<Executed>,
+    /// The commands of a standby.
+    pub for_standby: Vec<ExecutedForStandby>,
     /// The last configuration among the entries.
     pub configuration: Option<Arc<Configuration>>,
     /// The state file failed. The entries before that were applied.
@@ -85,11 +88,28 @@ impl Executor<'_> {
                 batch.skip(index.0, term.0);
                 continue;
             }
-            let Proposal { member, token, epoch, proposer, command } = Proposal::read(command).map_err(|error| {
-                failure(format_args!(
-                    "cannot decode log entry {index}: {error}; it may have been written by a newer version of Kontiki"
-                ))
-            })?;
+            let Proposal { member, token, epoch, proposer, command } = match Proposal::read(command.clone()) {
+                Ok(proposal) => proposal,
+                Err(error) => {
+                    let proposal = StandbyProposal::read(command).ok_or_else(|| {
+                        failure(format_args!(
+                            "cannot decode log entry {index}: {error}; it may have been written by a newer version \
+                             of Kontiki"
+                        ))
+                    })?;
+                    if let Err(error) = self.execute_for_standby(&mut batch, (index.0, term.0), &proposal, &mut done) {
+                        done.failed = Some(kv_failure(error));
+                        break;
+                    }
+                    since = self.clock.now();
+                    if CorruptionCheck::marks_behind(index.0) {
+                        drop(batch);
+                        done.digests.extend(kv.known_digest());
+                        batch = kv.batch();
+                    }
+                    continue;
+                }
+            };
             let awaited = member == self.member_id;
             if fence::rejects(done.fence, epoch, &command) {
                 batch.skip(index.0, term.0);
@@ -115,6 +135,24 @@ impl Executor<'_> {
             }
         }
         Ok(done)
+    }
+
+    fn execute_for_standby(
+        &self,
+        batch: &mut kontiki_kv::Batch<'_>,
+        (index, term): (u64, u64),
+        StandbyProposal { header, command }: &StandbyProposal,
+        done: &mut Batch,
+    ) -> Result<(), KvError> {
+        let token = (header.member == self.member_id).then_some(header.token);
+        if header.epoch < done.fence {
+            batch.skip(index, term);
+            done.fenced_out.extend(token);
+            return Ok(());
+        }
+        let outcome = batch.apply_standby((index, term), &header.proposer, &header.command, command)?;
+        done.for_standby.push(ExecutedForStandby { position: done.executed.len(), token, outcome });
+        Ok(())
     }
 }
 

@@ -12,7 +12,7 @@ impl StoreMachine {
 
     /// When the leases need the next tick. A time in the past means at once.
     pub(crate) fn leases_due(&self) -> Option<Duration> {
-        let may_start = self.leading && !self.clock.runs() && self.kv.applied().1 == self.term;
+        let may_start = self.leading && !self.is_standby && !self.clock.runs() && self.kv.applied().1 == self.term;
         if may_start { Some(Duration::ZERO) } else { self.clock.next_due() }
     }
 
@@ -20,6 +20,11 @@ impl StoreMachine {
     pub(crate) fn has_what_expires(&self) -> bool {
         let reader = self.kv.reader();
         self.has_tokens() || !reader.lease_rows(i64::MIN, 1).is_ok_and(|leases| leases.is_empty())
+    }
+
+    /// True if the store is a standby or has an etcd as its standby, so that somebody must notice a silent follower.
+    pub(crate) fn has_replication(&self) -> bool {
+        self.kv.reader().standby().is_some_and(|record| !record.is_promoted())
     }
 
     pub(crate) fn has_tokens(&self) -> bool {

@@ -8,6 +8,7 @@ use kontiki_world::{
 };
 
 use super::*;
+use crate::entry::Proposal;
 use crate::entry::encode_entry;
 use crate::watch::{Hub, OnError, WatchBounds, WatchCreate, WatchKind, WatchResponse};
 

@@ -72,6 +72,8 @@ pub(super) fn replay(kv: &mut Kv, next: RecordedRevisions<'_>) -> Result<u64, Re
         for (member, alarm) in alarms.drain(..) {
             apply(kv, &Command::Alarm { raise: false, member, alarm })?;
         }
+        // The change log of a standby begins with its promotion.
+        kv.forget_standby();
         match change {
             RecordedChange::Revision(recorded) => apply_revision(kv, &recorded)?,
             RecordedChange::Auth(command) => change_accounts(kv, command)?,

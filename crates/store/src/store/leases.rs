@@ -10,6 +10,7 @@ use crate::calls::Call;
 use crate::error::StoreError;
 use crate::leases::LeaseAnswer;
 use crate::link::Applied;
+use crate::standby::Mode;
 
 /// The longest time to live of a lease in seconds, as in etcd.
 const LEASE_TTL_MAX: i64 = 9_000_000_000;
@@ -57,6 +58,10 @@ impl Store {
     /// # Errors
     /// If no leader answers in time.
     pub async fn lease_keep_alive(&self, id: i64) -> Result<i64, StoreError> {
+        // A renewal at a standby would leave the lease to expire at the source.
+        if self.mode() != Mode::Primary {
+            Box::pin(self.until_writable()).await?;
+        }
         let begin = self.0.now();
         loop {
             let answer = self.0.link.renewals.add(id).await.unwrap_or(Err(StoreError::Stopped))?;
@@ -79,7 +84,14 @@ impl Store {
     /// If no leader answers in time.
     pub async fn lease_time_to_live(&self, id: i64, keys: bool) -> Result<LeaseTimeToLive, StoreError> {
         let question = |_: &mut ()| Some(Call::TimeToLive(id));
-        let answer = self.ask_leader(&mut (), question, |(), bytes| LeaseAnswer::decode(bytes)).await?;
+        let answer = if self.is_standby() {
+            // No time passes for the leases of a standby.
+            self.read_barrier().await?;
+            let granted = self.reader().lease(id)?;
+            LeaseAnswer { ttl: granted.unwrap_or(-1), granted_ttl: granted.unwrap_or(0) }
+        } else {
+            self.ask_leader(&mut (), question, |(), bytes| LeaseAnswer::decode(bytes)).await?
+        };
         let mut found = Vec::new();
         if keys && answer.granted_ttl > 0 {
             self.read_barrier().await?;

@@ -12,6 +12,7 @@ use super::usage::position;
 use crate::catalog::{DIRECTORY, Record, State};
 use crate::duties::scrub_status;
 use crate::link::lock;
+use crate::standby::Summary;
 
 /// How late backups may be.
 #[derive(Clone, Copy, Debug)]
@@ -44,6 +45,28 @@ impl Host {
             let link = slot.shared().session.as_ref().map(|session| Arc::clone(&session.store.0.link))?;
             Some(link.duties.compaction.get()?.status(self.site.now()))
         })
+    }
+
+    /// The replication of the tenants that are standbys or have one. Their leaders keep them open.
+    #[must_use]
+    pub fn standby_duty(&self) -> Option<Status> {
+        self.most_urgent(self.open_slots(), |slot, _| self.standby_of(slot)?.duty())
+    }
+
+    /// The same tenants, each with its name.
+    #[must_use]
+    pub fn standbys(&self) -> Vec<(String, Summary)> {
+        let summary = |slot: Arc<Slot>| {
+            let record = self.record(slot.id).filter(|record| record.state == State::Serving)?;
+            Some((record.name.clone(), self.standby_of(&slot)?))
+        };
+        self.open_slots().into_iter().filter_map(summary).collect()
+    }
+
+    fn standby_of(&self, slot: &Slot) -> Option<Summary> {
+        let link = slot.shared().session.as_ref().map(|session| Arc::clone(&session.store.0.link))?;
+        let record = link.reader().standby()?;
+        Some(Summary::of(&record, self.site.environment.clock.time_of_day_ms()))
     }
 
     /// The change logs that this member writes. Each may be behind by `allowance`.

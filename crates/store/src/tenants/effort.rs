@@ -3,7 +3,7 @@
 use kontiki_engine::Committed;
 use kontiki_kv::{AuthCommand, Command, KeyRange, Proposer, PutRequest, RequestOp, TxnRequest};
 
-use crate::entry::Proposal;
+use crate::entry::{Proposal, StandbyProposal};
 
 /// Larger batches are not even decoded in the engine's turn.
 const SHORT_BYTES_MAX: usize = 64 << 10;
@@ -16,9 +16,13 @@ pub(super) fn is_short(entries: &[Committed], operations_max: usize) -> bool {
     if commands().count() > operations_max || commands().map(bytes::Bytes::len).sum::<usize>() > SHORT_BYTES_MAX {
         return false;
     }
-    // An entry that is no proposal is a fence, or fails at once.
-    let proposals = commands().filter_map(|command| Proposal::read(command.clone()).ok());
-    proposals.map(|proposal| operations(&proposal)).fold(0, usize::saturating_add) <= operations_max
+    let operations_of = |command: &bytes::Bytes| match Proposal::read(command.clone()) {
+        Ok(proposal) => operations(&proposal),
+        Err(_) if StandbyProposal::read(command.clone()).is_some() => UNBOUNDED,
+        // It is a fence, or fails at once.
+        Err(_) => 0,
+    };
+    commands().map(operations_of).fold(0, usize::saturating_add) <= operations_max
 }
 
 /// The kinds of requests that cover a range of keys. They are throttled separately, so that locks and elections do not

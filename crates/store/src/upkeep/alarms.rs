@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use kontiki_kv::standby::Fence;
 use kontiki_kv::{Alarm, Command};
 use kontiki_raft::NodeId;
 
@@ -48,7 +49,8 @@ fn obsolete_alarms(store: &Store, clears_no_space: bool) -> Vec<(u64, Alarm)> {
     alarms.retain(|(member, alarm)| match alarm {
         // Sizes and quotas differ, so each member decides on its own alarm. A member that has left cannot.
         Alarm::NoSpace => clears_no_space && (*member == own || has_left(store, *member)) && has_room(store),
-        Alarm::Corrupt => has_left(store, *member),
+        // The fence of a cutover names a member that never existed.
+        Alarm::Corrupt => Fence::read(*member).is_none() && has_left(store, *member),
     });
     alarms
 }

@@ -82,7 +82,9 @@ pub(crate) fn run(store: &Store, auto: AutoCompaction) -> impl Future<Output = (
             let Some(parts) = parts.upgrade() else { return };
             let store = Store::of(parts);
             let leads = store.0.link.leadership.borrow().is_leader;
-            let due = rule.due(clock.now(), store.reader().revision()).filter(|_| leads);
+            // A standby compacts when its source does, and a fenced source rejects compactions.
+            let may_compact = leads && !store.is_standby() && store.reader().cutover_fences().is_empty();
+            let due = rule.due(clock.now(), store.reader().revision()).filter(|_| may_compact);
             if let Some(revision) = due {
                 match store.compact(revision, false).await {
                     Ok(_) => {

@@ -337,6 +337,6 @@ impl Open {
             Some(AutoCompaction::Periodic(_)) => history > 0,
             Some(AutoCompaction::Revisions(kept)) => history > kept,
         };
-        has_to_compact || self.machine.has_what_expires()
+        has_to_compact || self.machine.has_what_expires() || self.machine.has_replication()
     }
 }

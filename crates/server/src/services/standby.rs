@@ -1,0 +1,69 @@
+//! `kontiki.Standby/Call`: the requests of `kontiki standby`. A message is one protobuf field with the bytes of a
+//! [`Request`] or of its response.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use kontiki_kv::standby::{Action, Request};
+use tonic::Status;
+
+use crate::access::{self, NoRequest};
+use crate::memory::footprint;
+use crate::methods::Method;
+use crate::shared::Server;
+use crate::{errors, grpc, standby_support};
+
+/// A response is in memory as a value, in its own encoding, and as a message.
+const COPIES: usize = 3;
+
+pub(crate) async fn call(server: &Arc<Server>, body: Bytes) -> Result<Bytes, Status> {
+    server.check_tenant_is_selected()?;
+    // This member may not know yet that the last command has enabled authentication.
+    server.store.read_barrier().await.map_err(errors::store)?;
+    let pass = access::admit(server, Method::Standby, &NoRequest).await?;
+    let bytes = grpc::decode::<Bytes>(body)?;
+    let request = Request::decode(&bytes).ok_or_else(|| {
+        Status::invalid_argument("kontiki: cannot decode the standby request: use the same version as the members")
+    })?;
+    match &request {
+        Request::Apply(command) => check_action(server, &command.action, bytes.len()).await?,
+        Request::Page { .. } => server.begin_bulk().await?,
+        Request::Status | Request::Leases { .. } | Request::Lease { .. } | Request::Accounts => {}
+    }
+    drop(bytes);
+    let is_read = !matches!(request, Request::Apply(_));
+    let extent = if is_read { footprint::of_method(Method::Standby) } else { footprint::Extent::default() };
+    let reservation = server.reserve(extent, COPIES).await?;
+    let response = pass.server(server).store.serve_standby(request).await.map_err(errors::store)?;
+    if is_read {
+        pass.confirm_permissions(server)?;
+    }
+    Ok(server.settle(reservation, grpc::encode(&response.encode())?))
+}
+
+/// Applies the limits that the clients of a tenant would have for the same changes.
+async fn check_action(server: &Server, action: &Action, bytes: usize) -> Result<(), Status> {
+    if matches!(action, Action::Begin { .. }) {
+        return standby_support::check_all_members(server).await;
+    }
+    if server.tenant.is_none() {
+        return Ok(());
+    }
+    let leases: BTreeSet<i64> = match action {
+        Action::Replay(replay) => {
+            replay.revisions.iter().flat_map(|revision| &revision.changes).map(|change| change.lease).collect()
+        }
+        Action::Leases { granted, .. } => granted.iter().map(|(id, _)| *id).collect(),
+        Action::Accounts { .. } => return server.check_auth_bytes(bytes),
+        Action::Stage { offset, bytes } => return server.check_staged_bytes(offset.saturating_add(bytes.len() as u64)),
+        _ => return Ok(()),
+    };
+    let reader = server.store.reader();
+    for id in leases.into_iter().filter(|id| *id != 0) {
+        if reader.lease(id).map_err(|error| server.read_failed(error.into()))?.is_none() {
+            server.check_lease_limit().await?;
+        }
+    }
+    Ok(())
+}
