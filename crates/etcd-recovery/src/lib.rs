@@ -12,6 +12,8 @@
 //! - [`lineage`] finds a member's repository, and the files that it has [`inherited`] from an earlier version. A [`claim`] keeps
 //!   copies of the cluster out of it, and [`keys`] those who cannot open its files.
 //!
+//! [`standby`] keeps a second store up to date instead of a destination, and switches over to it.
+//!
 //! All of it gets time, random numbers and threads from a [`Host`](kontiki_backups::Host).
 //!
 //! This crate is internal to the program `kontiki`: its items can change in any version.
@@ -38,6 +40,7 @@ mod schedule;
 pub mod segment;
 pub mod service;
 mod shared;
+pub mod standby;
 mod tail;
 pub mod tenants;
 

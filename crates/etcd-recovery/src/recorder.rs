@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use kontiki_backups::scheduler::Backoff;
+use kontiki_kv::standby::{Phase, Role};
 
 use crate::claim::{Claim, Standing};
 use crate::error::BackupError;
@@ -116,8 +117,23 @@ impl<'s> Recorder<'s> {
             }
         }
         let Some(chosen) = self.shared.current() else { return Ok(false) };
+        if self.is_suspended() {
+            return Ok(true);
+        }
         self.save_notes(&chosen, true)?;
         Ok(self.at.saved >= revision && self.shared.current().is_some())
+    }
+
+    /// A standby has no change log, because its history can have gaps, and its leases and users change without notes.
+    fn is_suspended(&self) -> bool {
+        self.shared.store.reader().standby().is_some_and(|record| record.is_standby())
+    }
+
+    /// True if the timeline lacks revisions that the store received as a standby.
+    fn is_before_promotion(&self) -> bool {
+        let record = self.shared.store.reader().standby().filter(|record| record.role == Role::Standby);
+        record
+            .is_some_and(|record| matches!(record.phase, Phase::Promoted { revision, .. } if self.at.saved < revision))
     }
 
     fn age_of(&self, moment: Duration) -> Duration {
@@ -144,7 +160,9 @@ impl<'s> Recorder<'s> {
         let Some(chosen) = self.shared.current().filter(|_| self.shared.schedule.changes_interval.is_some()) else {
             return Ok(());
         };
-        let goes_on = || self.shared.current().is_some_and(|now| now.timeline == chosen.timeline);
+        let shared = self.shared;
+        let goes_on =
+            || shared.current().is_some_and(|now| now.timeline == chosen.timeline) && !shared.store.is_standby();
         while self.at.saved < last && goes_on() {
             if !self.save(&chosen, true)? {
                 self.shared.host.sleep(TICK / 10)?; // the watch has not delivered everything yet
@@ -166,6 +184,13 @@ impl<'s> Recorder<'s> {
 
     /// Writes a segment if it is due or full. Returns true if more is waiting.
     fn save(&mut self, chosen: &Chosen, is_due: bool) -> Result<bool, BackupError> {
+        if self.is_suspended() {
+            self.shared.store.backups().pending_since_ms.store(0, Relaxed);
+            return Ok(false);
+        }
+        if self.is_before_promotion() {
+            return self.begin(chosen.duty, chosen.repository.clone(), chosen.claim).map(|()| false);
+        }
         // What is made up for ends a segment, so that a restore from that backup gets no note that was not known in time.
         let (end, end_time) =
             Some(self.at.backed_up).filter(|(end, _)| self.at.saved < *end).unwrap_or((i64::MAX, u64::MAX));
@@ -251,7 +276,9 @@ impl<'s> Recorder<'s> {
         let shared = self.shared;
         let has_saved_all = self.at.saved >= shared.store.reader().revision()
             && shared.store.backups().pending_since_ms.load(Relaxed) == 0;
-        if shared.current().is_some() && (has_saved_all || shared.schedule.changes_interval.is_none()) {
+        if shared.current().is_some()
+            && (has_saved_all || shared.schedule.changes_interval.is_none() || self.is_suspended())
+        {
             shared.progress.recorder.progressed(shared.host.now(), None);
         }
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use kontiki_backups::retention::Retention;
 use kontiki_backups::scheduler::{Scheduler, Subject, Survey, Task};
+use kontiki_store::standby::Mode;
 
 use crate::claim::Standing;
 use crate::error::BackupError;
@@ -87,7 +88,8 @@ impl Subject for Member<'_> {
     fn back_up(&self) -> Result<Option<Self::Backup>, BackupError> {
         let shared = self.shared;
         let Some(chosen) = shared.current() else { return Ok(None) };
-        if !self.holds(&chosen)? {
+        // Backups of an incomplete copy would displace the usable ones.
+        if shared.store.mode() == Mode::Copying || !self.holds(&chosen)? {
             return Ok(None);
         }
         let began = shared.host.now();

@@ -50,6 +50,11 @@ struct Exemption {
 impl Records {
     /// Adds a record, and drops the oldest ones above `bytes_max`.
     fn push(&mut self, record: Encoded, bytes_max: usize, now: Duration) {
+        // The history of a standby can have gaps, but the records here must be consecutive.
+        let last = self.records.back().map(|last| last.revision).or(self.floor.map(|(floor, _)| floor));
+        if last.is_some_and(|last| record.revision != last + 1) {
+            *self = Records { floor: Some((record.revision - 1, record.time)), ..Records::default() };
+        }
         let bytes = record.size() + OVERHEAD;
         self.exempt.retain(|exemption| now < exemption.until);
         if record.deleted_bytes > bytes_max / 8 {

@@ -219,6 +219,9 @@ impl Subject for Tenant<'_> {
         }
         let open = self.open()?;
         open.store().check_agreement().map_err(BackupError::Diverged)?;
+        if open.store().mode() == kontiki_store::standby::Mode::Copying {
+            return Ok(None);
+        }
         let state = self.directories().state(open.store(), None);
         let Some(Selected { repository, token, past }) = self.directories().select(&state)? else { return Ok(None) };
         // Backups matter most when the members' disks are full, and the tenant directory accepts no writes then.

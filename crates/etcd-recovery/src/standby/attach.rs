@@ -1,0 +1,145 @@
+//! Decides whether a store may become, or stay, the standby of a source, and creates the record.
+
+use bytes::Bytes;
+use kontiki_kv::standby::{Action, Peer, Phase, Record, Role, Status, TEXT_BYTES_MAX};
+
+use super::compare::{Pace, compare};
+use super::error::{StandbyError, shown};
+use super::fence;
+use super::follow::FollowOptions;
+use super::pair::Pair;
+use super::remote::{Head, Remote};
+
+/// The result of attaching.
+pub(super) enum Attached {
+    /// The record is that of this replication. Its standby may have been promoted.
+    Yes,
+    /// The two stores have exchanged their roles since the follower was set up.
+    Reversed,
+}
+
+pub(super) async fn attach<R: Remote>(pair: &Pair<R>, options: &FollowOptions) -> Result<Attached, StandbyError> {
+    match pair.role {
+        Role::Standby => attach_kontiki(pair, &options.prefix).await,
+        Role::SourceOfEtcd if !options.prefix.is_empty() => Err(StandbyError::PrefixForEtcd),
+        Role::SourceOfEtcd if !options.etcd_is_isolated => Err(StandbyError::EtcdNotIsolated),
+        Role::SourceOfEtcd => attach_etcd(pair).await,
+    }
+}
+
+async fn attach_kontiki<R: Remote>(pair: &Pair<R>, prefix: &Bytes) -> Result<Attached, StandbyError> {
+    let target = pair.status().await?;
+    let own_fences = fence::raised(&pair.standby).await.map_err(StandbyError::at_standby)?;
+    let record = target.record.as_ref();
+    let is_promoted = record.is_some_and(|record| record.role == Role::Standby && record.is_promoted());
+    if is_promoted && own_fences.is_empty() {
+        return Ok(Attached::Yes); // without asking the source, which may be gone
+    }
+    let head = pair.source_head().await?;
+    let source = pair.source_status().await?;
+    if source.is_some() && head.cluster_id == target.cluster_id {
+        return Err(StandbyError::SameCluster(head.cluster_id));
+    }
+    let source_record = source.as_ref().and_then(|source| source.record.as_ref());
+    if source_record.is_some_and(Record::is_standby) {
+        return Err(StandbyError::SourceIsStandby);
+    }
+    let is_same_peer = record.is_some_and(|record| record.peer.cluster_id == head.cluster_id);
+    match record {
+        Some(record) if record.is_standby() => {
+            if record.prefix != prefix {
+                let follows = if record.prefix.is_empty() { "all keys".to_owned() } else { shown(&record.prefix) };
+                return Err(StandbyError::OtherPrefix(follows));
+            }
+            if is_same_peer {
+                return Ok(Attached::Yes);
+            }
+            check_new_source(pair, record, &target).await?;
+        }
+        Some(record) if is_same_peer && record.role == Role::SourceOfEtcd && !record.is_promoted() => {
+            return Ok(Attached::Reversed);
+        }
+        _ if target.is_empty => {}
+        _ if own_fences.is_empty() || !prefix.is_empty() => return Err(StandbyError::NotEmpty),
+        _ => {
+            // A cutover that has drained this store proves that the source continues its history.
+            let has_returned_to_etcd = is_same_peer && record.is_some_and(|record| record.role == Role::SourceOfEtcd);
+            let has_replaced_it = |record: &Record| {
+                matches!(record.phase, Phase::Promoted { forced: false, .. })
+                    && own_fences.iter().any(|fence| fence.is_of(record.epoch))
+            };
+            if !has_returned_to_etcd && !source_record.is_some_and(has_replaced_it) {
+                check_equal(pair, prefix, target.revision).await?;
+            }
+        }
+    }
+    begin(pair, &target, head, prefix).await
+}
+
+/// A standby may change to a source with the same history, such as another standby that has been promoted.
+async fn check_new_source<R: Remote>(pair: &Pair<R>, record: &Record, target: &Status) -> Result<(), StandbyError> {
+    let other = |why| StandbyError::OtherSource(record.peer.endpoints.escape_debug().to_string(), why);
+    if record.phase != Phase::Following {
+        return Err(other("cannot change its source during a copy or a cutover"));
+    }
+    match check_equal(pair, &record.prefix, target.revision).await {
+        Err(StandbyError::HistoryGone(_)) => Err(other("this source has compacted the revision to compare")),
+        Err(StandbyError::Diverged { .. } | StandbyError::SourceBehind { .. }) => {
+            Err(other("this source has different data"))
+        }
+        result => result,
+    }
+}
+
+async fn attach_etcd<R: Remote>(pair: &Pair<R>) -> Result<Attached, StandbyError> {
+    let etcd = pair.standby.head().await.map_err(StandbyError::at_standby)?;
+    let source = pair.status().await?;
+    if let Some(record) = &source.record {
+        if record.role == Role::SourceOfEtcd && record.peer.cluster_id == etcd.cluster_id {
+            let is_fenced = !fence::raised(&pair.source).await.map_err(StandbyError::at_source)?.is_empty();
+            if !record.is_promoted() || is_fenced {
+                return Ok(Attached::Yes);
+            }
+        }
+        if record.is_standby() {
+            return Err(StandbyError::SourceIsStandby);
+        }
+    }
+    if let Some(clients) = fence::clients(pair, &pair.standby).await {
+        return Err(StandbyError::EtcdHasClients(clients));
+    }
+    check_equal(pair, &Bytes::new(), etcd.revision).await?;
+    begin(pair, &source, etcd, &Bytes::new()).await
+}
+
+/// Checks that the source had the target's keys at the target's revision.
+async fn check_equal<R: Remote>(pair: &Pair<R>, prefix: &Bytes, revision: i64) -> Result<(), StandbyError> {
+    pair.source_revision_from(revision).await?;
+    match compare(pair, prefix, revision, Pace::Full).await {
+        Err(error) if error.is_compacted() => Err(StandbyError::HistoryGone(revision)),
+        result => result.map(drop),
+    }
+}
+
+/// `keeper` is the status of the store that gets the record, and `peer` is the other store.
+async fn begin<R: Remote>(
+    pair: &Pair<R>,
+    keeper: &Status,
+    peer: Head,
+    prefix: &Bytes,
+) -> Result<Attached, StandbyError> {
+    if !fence::raised(&pair.source).await.map_err(StandbyError::at_source)?.is_empty() {
+        return Err(StandbyError::ForeignFence);
+    }
+    let remote = if pair.role == Role::Standby { &pair.source } else { &pair.standby };
+    let endpoints = remote.endpoints().chars().take(TEXT_BYTES_MAX / 4).collect();
+    let action = Action::Begin {
+        role: pair.role,
+        peer: Peer { cluster_id: peer.cluster_id, endpoints },
+        prefix: prefix.clone(),
+        revision: keeper.revision,
+        next_epoch: pair.new_epoch(),
+    };
+    pair.apply(keeper.record.as_ref().map_or(0, |record| record.epoch), action).await?;
+    Ok(Attached::Yes)
+}

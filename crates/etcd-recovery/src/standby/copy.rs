@@ -1,0 +1,213 @@
+//! Copies a snapshot of the source into a standby: at the beginning, and whenever the source has compacted revisions that
+//! the standby lacks.
+//!
+//! A copy only moves forward. It adds the versions after the standby's revision, so an interrupted copy continues with
+//! another snapshot, and a standby that has fallen behind receives only what has changed.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use kontiki_kv::KeyValue;
+use kontiki_kv::standby::{Action, Replay, Revision};
+use sha2::{Digest, Sha256};
+
+use super::changes::bytes_of;
+use super::error::StandbyError;
+use super::pair::{Pair, State, page_of};
+use super::remote::{CallError, Remote, Snapshot};
+use super::reports::Progress;
+use super::{mirror, scope};
+
+/// How long a batch is tried again before the snapshot is given up.
+const PATIENCE: Duration = Duration::from_secs(120);
+const SAY_EVERY: Duration = Duration::from_secs(10);
+
+pub(super) async fn copy<R: Remote>(pair: &Pair<R>, progress: &Progress) -> Result<(), StandbyError> {
+    let State { record, revision } = pair.state().await?;
+    let prefix = &record.prefix;
+    let head = pair.source_revision_from(revision).await?;
+    // The mark must not be newer than the users and roles that it stands for.
+    let mark = mirror::accounts_mark(pair).await?;
+    pair.say(format!("copying a snapshot of the source, which is at revision {head}"));
+    let mut snapshot = pair.source.snapshot().await.map_err(StandbyError::at_source)?;
+    let contents = snapshot.contents().clone();
+    let floor = contents.compacted.max(0);
+
+    let is_compacted_past = revision > 1 && revision < floor;
+    let deletions = if is_compacted_past {
+        lost_deletions(pair, &mut snapshot, prefix, revision, floor).await?
+    } else {
+        Vec::new()
+    };
+    // A new epoch keeps out any other follower, whose snapshot may have different holes.
+    let epoch = pair.new_epoch();
+    pair.apply(record.epoch, Action::BeginCopy { floor, next_epoch: epoch }).await?;
+    if pair.persist(PATIENCE, async || pair.state().await).await?.revision != revision {
+        return Err(kontiki_kv::standby::Refusal::Superseded.into());
+    }
+    // The users come first, so that the keys are never without their protection.
+    let accounts = Action::Accounts { accounts: Some(scope::accounts_of(prefix, contents.accounts)), mark };
+    pair.persist(PATIENCE, async || pair.apply(epoch, accounts.clone()).await).await?;
+
+    let mut writer = Writer::new(pair, progress, epoch, revision, head);
+    let mut current = Revision { revision: revision + 1, changes: deletions };
+    let mut last = contents.revision.max(floor);
+    loop {
+        let versions = snapshot.next_versions().await.map_err(StandbyError::at_source)?;
+        let Some(newest) = versions.last() else { break };
+        last = last.max(newest.mod_revision);
+        for version in versions.into_iter().filter(|it| it.mod_revision > revision && it.key.starts_with(prefix)) {
+            if version.mod_revision != current.revision {
+                let next = Revision { revision: version.mod_revision, changes: Vec::new() };
+                writer.add(std::mem::replace(&mut current, next)).await?;
+            }
+            current.changes.push(version);
+        }
+    }
+    if last < head {
+        let problem = format!("its snapshot ends at revision {last}, although it has reached revision {head}");
+        return Err(StandbyError::at_source(CallError::Unavailable(problem)));
+    }
+    writer.add(current).await?;
+    writer.flush(last).await?;
+
+    let leases = contents.leases.into_iter().collect();
+    pair.persist(PATIENCE, async || mirror::set_leases(pair, epoch, prefix, &leases).await).await?;
+    pair.apply(epoch, Action::FinishCopy).await?;
+    pair.say(format!("the copy is complete at revision {last}"));
+    Ok(())
+}
+
+/// Sends revisions in batches.
+struct Writer<'w, R> {
+    pair: &'w Pair<R>,
+    progress: &'w Progress,
+    epoch: u64,
+    /// The source's revision, for messages.
+    head: i64,
+    batch: Replay,
+    bytes: usize,
+    said: Duration,
+}
+
+impl<'w, R: Remote> Writer<'w, R> {
+    fn new(pair: &'w Pair<R>, progress: &'w Progress, epoch: u64, after: i64, head: i64) -> Self {
+        let batch = Replay { after, revisions: Vec::new(), until: after };
+        Writer { pair, progress, epoch, head, batch, bytes: 0, said: pair.clock.now() }
+    }
+
+    async fn add(&mut self, revision: Revision) -> Result<(), StandbyError> {
+        if revision.changes.is_empty() {
+            return Ok(());
+        }
+        let bytes = bytes_of(&revision);
+        if self.bytes > 0 && self.bytes + bytes > self.pair.batch_bytes() {
+            self.flush(self.batch.until).await?;
+        }
+        self.bytes += bytes;
+        self.batch.until = revision.revision;
+        self.batch.revisions.push(revision);
+        Ok(())
+    }
+
+    async fn flush(&mut self, until: i64) -> Result<(), StandbyError> {
+        let next = Replay { after: until, revisions: Vec::new(), until };
+        let batch = Replay { until, ..std::mem::replace(&mut self.batch, next) };
+        let pair = self.pair;
+        pair.persist(PATIENCE, async || pair.apply(self.epoch, Action::Replay(batch.clone())).await).await?;
+        self.bytes = 0;
+        self.progress.copied(until);
+        if pair.clock.now() >= self.said + SAY_EVERY {
+            self.said = pair.clock.now();
+            pair.say(format!("copied up to revision {until} of {}", self.head.max(until)));
+        }
+        Ok(())
+    }
+}
+
+/// Stands for a key in memory. It is long enough that two keys never have the same one.
+type KeyHash = [u8; 16];
+
+fn hash_of(key: &[u8]) -> KeyHash {
+    *Sha256::digest(key).first_chunk().expect("a digest has 32 bytes")
+}
+
+/// The deletions that the source has made after the standby's revision, and has compacted away since. Nothing but the
+/// absence of their keys shows them.
+///
+/// This also checks that the snapshot continues the standby's history. A source that was restored from an older backup
+/// must not overwrite what may be the last copy of the newer data.
+async fn lost_deletions<R: Remote>(
+    pair: &Pair<R>,
+    snapshot: &mut R::Snapshot,
+    prefix: &Bytes,
+    revision: i64,
+    floor: i64,
+) -> Result<Vec<KeyValue>, StandbyError> {
+    let newest = newest_versions(snapshot, prefix, floor).await.map_err(StandbyError::at_source)?;
+    let mut unmatched = newest.iter().filter(|version| !version.is_deletion && version.revision <= revision).count();
+    let mut deletions = Vec::new();
+    let mut rest = scope::range_of(prefix);
+    loop {
+        let read = async || page_of(&pair.standby, &rest, 0, true).await.map_err(StandbyError::at_standby);
+        let (keys, more) = pair.persist(PATIENCE, read).await?;
+        for own in &keys {
+            let hash = hash_of(&own.key);
+            match newest.binary_search_by_key(&hash, |version| version.key).map(|at| &newest[at]) {
+                Ok(version) if version.revision > revision => {} // the copy replaces the key
+                Ok(version) if !version.is_deletion => unmatched -= usize::from(version.revision == own.mod_revision),
+                Ok(_) | Err(_) => {
+                    deletions.push(KeyValue {
+                        key: own.key.clone(),
+                        mod_revision: revision + 1,
+                        ..KeyValue::default()
+                    });
+                }
+            }
+        }
+        match keys.last() {
+            Some(last) if more => rest.key = scope::after(&last.key),
+            _ => break,
+        }
+    }
+    if unmatched > 0 {
+        let difference = format!(
+            "the source has {unmatched} keys from before that revision in versions that the standby never had, so it \
+             may have been restored from an older backup"
+        );
+        return Err(StandbyError::Diverged { revision, difference });
+    }
+    Ok(deletions)
+}
+
+#[derive(Clone, Copy)]
+struct NewestVersion {
+    key: KeyHash,
+    revision: i64,
+    is_deletion: bool,
+}
+
+/// For each key of a snapshot, its newest version up to the compacted revision. They are sorted by their hashes.
+async fn newest_versions(
+    snapshot: &mut impl Snapshot,
+    prefix: &[u8],
+    floor: i64,
+) -> Result<Vec<NewestVersion>, CallError> {
+    let mut newest = Vec::new();
+    loop {
+        let versions = snapshot.next_versions().await?;
+        for version in versions.iter().filter(|it| it.mod_revision <= floor && it.key.starts_with(prefix)) {
+            let key = hash_of(&version.key);
+            newest.push(NewestVersion { key, revision: version.mod_revision, is_deletion: version.version == 0 });
+        }
+        if versions.last().is_none_or(|last| last.mod_revision > floor) {
+            break;
+        }
+    }
+    snapshot.rewind();
+    // The sort is stable, so the newest version of each key comes first, and is the one that stays.
+    newest.reverse();
+    newest.sort_by_key(|version| version.key);
+    newest.dedup_by_key(|version| version.key);
+    Ok(newest)
+}

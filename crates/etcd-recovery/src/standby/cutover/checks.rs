@@ -1,0 +1,145 @@
+//! What is checked before a cutover touches the source. None of it keeps clients waiting.
+
+use kontiki_kv::standby::{Fence, Phase, Record, Role};
+use kontiki_kv::{Alarm, ROOT};
+
+use super::{PATIENCE, Terms};
+use crate::standby::compare::{Pace, compare};
+use crate::standby::error::{Side, StandbyError};
+use crate::standby::mirror::{self, Ask};
+use crate::standby::pair::{Pair, State};
+use crate::standby::remote::Remote;
+use crate::standby::{etcd, fence, scope};
+
+/// A comparison is repeated this often if a compaction interrupts it.
+const COMPARISONS_MAX: usize = 3;
+
+/// A standby that is ready for a cutover.
+#[derive(Clone, Copy, Debug)]
+pub struct Checked {
+    /// The revision at which both sides were compared.
+    pub revision: i64,
+    pub keys: u64,
+    pub(super) epoch: u64,
+}
+
+/// Checks that the standby can take over, warns about what the fence will do, and brings the standby's users and leases
+/// up to date.
+pub async fn check<R: Remote>(pair: &Pair<R>, terms: Terms) -> Result<Checked, StandbyError> {
+    let record = pair.persist(PATIENCE, async || pair.record().await).await?;
+    match record.phase {
+        Phase::Following => {}
+        Phase::Copying { .. } => return Err(StandbyError::Copying),
+        Phase::Promoted { .. } => return Err(StandbyError::AlreadyPromoted),
+        Phase::Fencing | Phase::Drained | Phase::Aborting => return Err(StandbyError::CutoverInProgress),
+    }
+    let first_checks = async || {
+        check_peer(pair, &record).await?;
+        check_alarms(pair).await?;
+        if terms.fences { fence::check_no_other(pair, &record).await } else { Ok(()) }
+    };
+    pair.persist(PATIENCE, first_checks).await?;
+    let (revision, keys) = compare_all(pair, &record).await?;
+    pair.say(format!("both sides have the same {keys} keys at revision {revision}"));
+
+    let refresh = async || {
+        if pair.role == Role::SourceOfEtcd {
+            etcd::lift_fences(pair, record.epoch).await?;
+        }
+        mirror::leases(pair, &record, Ask::AllUpTo(usize::MAX)).await?;
+        let marks_passwords = pair.source.auth_status().await.map_err(StandbyError::at_source)?.is_some();
+        mirror::accounts(pair, &record, pair.record().await?.accounts_mark.filter(|_| marks_passwords)).await
+    };
+    pair.persist(PATIENCE, refresh).await?;
+    if terms.fences && record.prefix.is_empty() {
+        check_alarm_fence(pair, terms).await?;
+    } else if terms.fences {
+        pair.persist(PATIENCE, async || check_prefix_fence(pair, &record, terms).await).await?;
+    }
+    Ok(Checked { revision, keys, epoch: record.epoch })
+}
+
+/// Checks that the flags name the cluster that the record is about.
+pub(super) async fn check_peer<R: Remote>(pair: &Pair<R>, record: &Record) -> Result<(), StandbyError> {
+    let peer = match pair.role {
+        Role::Standby => pair.source_head().await?,
+        Role::SourceOfEtcd => pair.standby.head().await.map_err(StandbyError::at_standby)?,
+    };
+    if peer.cluster_id != record.peer.cluster_id {
+        return Err(StandbyError::OtherPeer(record.peer.endpoints.escape_debug().to_string()));
+    }
+    Ok(())
+}
+
+async fn check_alarms<R: Remote>(pair: &Pair<R>) -> Result<(), StandbyError> {
+    for (store, side) in [(&pair.source, Side::Source), (&pair.standby, Side::Standby)] {
+        for (member, alarm) in store.alarms().await.map_err(|error| StandbyError::Call(side, error))? {
+            match alarm {
+                Alarm::Corrupt if Fence::read(member).is_none() => return Err(StandbyError::Alarm(side, "CORRUPT")),
+                Alarm::NoSpace if side == Side::Standby => return Err(StandbyError::Alarm(side, "NOSPACE")),
+                // A full source is a good reason to move.
+                Alarm::Corrupt | Alarm::NoSpace => {}
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns the revision and the number of keys.
+async fn compare_all<R: Remote>(pair: &Pair<R>, record: &Record) -> Result<(i64, u64), StandbyError> {
+    for _ in 0..COMPARISONS_MAX {
+        let State { revision, .. } = pair.persist(PATIENCE, async || pair.state().await).await?;
+        pair.persist(PATIENCE, async || pair.source_revision_from(revision).await).await?;
+        match compare(pair, &record.prefix, revision, Pace::Full).await {
+            Err(error) if error.is_compacted() => {}
+            keys => return Ok((revision, keys?)),
+        }
+    }
+    Err(StandbyError::TooFarBehind)
+}
+
+async fn check_alarm_fence<R: Remote>(pair: &Pair<R>, terms: Terms) -> Result<(), StandbyError> {
+    pair.warn(
+        "the fence is a CORRUPT alarm, which makes the source's /health and /readyz probes fail, but not /livez. A \
+         liveness probe that uses /health will restart its members. Pause any automation that replaces unhealthy \
+         members or disarms alarms",
+    );
+    if pair.source.is_kontiki() || terms.ignores_clients {
+        return Ok(());
+    }
+    let activity = pair.source.activity().await;
+    if activity.members == 0 {
+        return Err(StandbyError::CannotSeeClients(
+            "etcd does not serve /metrics on its client port, so its remaining clients cannot be detected",
+        ));
+    }
+    if !activity.unseen.is_empty() {
+        pair.warn(format!(
+            "clients that stay connected to {} cannot be detected, because /metrics does not respond there",
+            activity.unseen.join(", ")
+        ));
+    }
+    Ok(())
+}
+
+async fn check_prefix_fence<R: Remote>(pair: &Pair<R>, record: &Record, terms: Terms) -> Result<(), StandbyError> {
+    let all = pair.source.listed_accounts().await.map_err(StandbyError::at_source)?;
+    let own = scope::accounts_of(&record.prefix, all.clone());
+    let roles: Vec<String> = own.roles.into_iter().map(|(name, _)| name).filter(|name| name != ROOT).collect();
+    if !all.enabled || roles.is_empty() {
+        return match terms.ignores_clients {
+            true => Ok(()),
+            false => Err(StandbyError::CannotSeeClients(
+                "a prefix is fenced by revoking the permissions within it, but the source has none, or has \
+                 authentication disabled",
+            )),
+        };
+    }
+    let mut unfenced = scope::wider_roles(&record.prefix, &all);
+    unfenced.push(ROOT.to_owned());
+    pair.warn(format!(
+        "the fence revokes the permissions within the prefix from the roles {roles:?}. It does not stop users with \
+         the roles {unfenced:?}, and it does not end open watches, so disconnect those clients yourself"
+    ));
+    Ok(())
+}

@@ -1,0 +1,179 @@
+//! Why following or a cutover has failed.
+
+use kontiki_kv::standby::Refusal;
+
+use super::remote::CallError;
+
+/// One of the two stores.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Side {
+    Source,
+    Standby,
+}
+
+impl std::fmt::Display for Side {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(if *self == Side::Source { "the source (--from)" } else { "the standby (--to)" })
+    }
+}
+
+const START_OVER: &str = "The standby's data has been left as it is. To start over, replace the standby with an empty \
+                          cluster or tenant. If it is an etcd, seed it with `kontiki export`";
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum StandbyError {
+    #[error("a request to {0} failed: {1}")]
+    Call(Side, CallError),
+    #[error("the standby rejected a change: {0}")]
+    Refused(Refusal),
+    #[error(
+        "neither side supports standbys: --to must be a Kontiki cluster or tenant of this version, or, for the way \
+         back to etcd, --from must be one"
+    )]
+    NoKontiki,
+    #[error(
+        "the source and the standby have the same cluster ID ({0:x}): check --from and --to. If they are different \
+         clusters, bootstrap the standby with another --initial-cluster-token"
+    )]
+    SameCluster(u64),
+    #[error(
+        "the source (--from) is itself a standby: follow its source instead, or check the order of --from and --to"
+    )]
+    SourceIsStandby,
+    #[error(
+        "the source (--from) has been fenced by the cutover of another standby. If that standby was promoted, use it \
+         as the source. Otherwise, run `kontiki standby abort` for it"
+    )]
+    ForeignFence,
+    #[error(
+        "the target (--to) already has keys, history, leases, users or roles. A standby must start as a new cluster \
+         or tenant, because it takes all of these from its source"
+    )]
+    NotEmpty,
+    #[error(
+        "the target (--to) is an etcd. Replaying into it lifts its fence, so it would accept writes from clients too. \
+         Make sure that no client can reach it, and confirm that with --isolated-etcd"
+    )]
+    EtcdNotIsolated,
+    #[error("the target etcd (--to) still has clients ({0}): disconnect them first")]
+    EtcdHasClients(String),
+    #[error("--prefix cannot be used with an etcd as the standby, because etcd cannot skip revisions")]
+    PrefixForEtcd,
+    #[error("the standby follows {0}, which differs from --prefix: pass the same prefix as before")]
+    OtherPrefix(String),
+    #[error("the standby follows another cluster ({0}), and {1}: check --from and --to")]
+    OtherSource(String, &'static str),
+    #[error("this replication was set up with another cluster ({0}): check --from and --to")]
+    OtherPeer(String),
+    #[error(
+        "a cutover is in progress: finish it with `kontiki standby promote`, or undo it with `kontiki standby abort`"
+    )]
+    CutoverInProgress,
+    #[error("the target (--to) is not a standby of this source: set it up with `kontiki standby follow`")]
+    NotStandby,
+    #[error(
+        "the standby is at revision {standby}, but the source is only at revision {source_revision}. The source has \
+         been restored from a backup or has lost data, or the standby has accepted other writes. {START_OVER}"
+    )]
+    SourceBehind { source_revision: i64, standby: i64 },
+    #[error("the standby differs from its source at revision {revision}: {difference}. {START_OVER}")]
+    Diverged { revision: i64, difference: String },
+    #[error(
+        "the source no longer has the history after revision {0}, which the target has reached. A Kontiki standby must \
+         be replaced with an empty one. Seed an etcd again with `kontiki export` and `etcdutl snapshot restore`"
+    )]
+    HistoryGone(i64),
+    #[error(
+        "etcd has rejected revision {0}: {1}. If the transaction is too large, raise etcd's --max-txn-ops or \
+         --max-request-bytes"
+    )]
+    EtcdRejects(i64, String),
+    #[error(
+        "leases have expired on the fenced etcd, which would delete their keys as soon as the fence is lifted. Restart \
+         that etcd, which renews them, and run this command again right away"
+    )]
+    EtcdLeasesExpired,
+    #[error(
+        "lease {0:x} was granted again with a longer time to live, which etcd cannot change while the lease has keys. \
+         Wait until that lease has ended, or seed etcd again with `kontiki export`"
+    )]
+    EtcdLeaseTooShort(i64),
+    #[error("the standby is still copying a snapshot: wait until `kontiki standby status` shows that it is following")]
+    Copying,
+    #[error(
+        "the standby has fallen behind the source's compaction: run `kontiki standby follow` until it has caught up"
+    )]
+    TooFarBehind,
+    #[error("{0} has a {1} alarm: fix its cause and disarm it first")]
+    Alarm(Side, &'static str),
+    #[error("{0}. To cut over regardless, stop the clients yourself, and pass --ignore-clients")]
+    CannotSeeClients(&'static str),
+    #[error("timed out while {0}")]
+    Timeout(String),
+    #[error("the source's users or roles were changed during the cutover: run the command again")]
+    AccountsChanged,
+    #[error("the source's fence was removed during the cutover, for example with `etcdctl alarm disarm`")]
+    FenceLifted,
+    #[error("the --switch command failed: {0}")]
+    Switch(String),
+    #[error(
+        "the standby has been promoted, and may have accepted writes, so the cutover cannot be undone. To go back, \
+         make the former source a standby with `kontiki standby follow`, and promote it"
+    )]
+    AlreadyPromoted,
+    #[error(
+        "the source has responded within the last few seconds, so a forced promotion would leave two clusters that \
+         accept writes. Promote without --force. To get an independent copy, stop the follower and omit --from"
+    )]
+    SourceIsAlive,
+}
+
+impl StandbyError {
+    /// True if the same step may succeed soon, without anybody's help.
+    pub fn is_transient(&self) -> bool {
+        matches!(self, StandbyError::Call(_, CallError::Unavailable(_)) | StandbyError::Refused(Refusal::Denied))
+    }
+
+    /// True if a follower should go on trying, because time or an operator can remove the cause.
+    pub fn may_pass(&self) -> bool {
+        match self {
+            StandbyError::Call(..) | StandbyError::EtcdRejects(..) | StandbyError::EtcdLeasesExpired => true,
+            StandbyError::Refused(refusal) => *refusal != Refusal::Malformed,
+            _ => false,
+        }
+    }
+
+    pub(super) fn is_compacted(&self) -> bool {
+        matches!(self, StandbyError::Call(_, CallError::Compacted))
+    }
+
+    pub(super) fn at_source(error: CallError) -> StandbyError {
+        StandbyError::Call(Side::Source, error)
+    }
+
+    pub(super) fn at_standby(error: CallError) -> StandbyError {
+        StandbyError::Call(Side::Standby, error)
+    }
+}
+
+impl From<Refusal> for StandbyError {
+    fn from(refusal: Refusal) -> StandbyError {
+        match &refusal {
+            Refusal::Diverged { revision, key } => StandbyError::Diverged {
+                revision: *revision,
+                difference: format!("the source changed a different version of key {}", shown(key)),
+            },
+            Refusal::NotEmpty => StandbyError::NotEmpty,
+            Refusal::Superseded | Refusal::Malformed | Refusal::Denied | Refusal::Corrupt => {
+                StandbyError::Refused(refusal)
+            }
+        }
+    }
+}
+
+/// A key in a message.
+pub(super) fn shown(key: &[u8]) -> String {
+    const BYTES_MAX: usize = 200;
+    let ellipsis = if key.len() > BYTES_MAX { "…" } else { "" };
+    format!("\"{}{ellipsis}\"", key[..key.len().min(BYTES_MAX)].escape_ascii())
+}

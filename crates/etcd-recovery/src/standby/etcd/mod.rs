@@ -1,0 +1,56 @@
+//! The way back: an etcd as the standby of a Kontiki store.
+//!
+//! etcd has no command that sets a revision. It gets equal revisions only if it receives exactly one write for each
+//! revision of the source, and makes none of its own. So no client may reach it, and none of its leases may expire.
+
+mod accounts;
+mod leases;
+mod revisions;
+
+use std::time::Duration;
+
+use kontiki_kv::standby::{Fence, Phase, Refusal};
+
+pub(super) use self::accounts::set_accounts;
+pub(super) use self::leases::{RENEW_EVERY, keep_renewing, mirror_leases, renew_all};
+pub(super) use self::revisions::replay;
+use super::error::StandbyError;
+use super::fence;
+use super::pair::Pair;
+use super::remote::Remote;
+
+/// The time for the revocations that the former leader has proposed to be rejected by the fence.
+const SETTLE: Duration = Duration::from_secs(1);
+
+/// Lets the etcd accept writes. It has a fence from the cutover that replaced it, or from a follower that has stopped.
+pub(super) async fn lift_fences<R: Remote>(pair: &Pair<R>, epoch: u64) -> Result<(), StandbyError> {
+    let etcd = &pair.standby;
+    let fences = fence::raised(etcd).await.map_err(StandbyError::at_standby)?;
+    if fences.is_empty() {
+        return Ok(());
+    }
+    // The fence has kept expired leases from being revoked. They cannot be renewed, but a new leader revives them.
+    if leases::any_expiring(etcd).await.map_err(StandbyError::at_standby)? {
+        if !etcd.change_leader().await.map_err(StandbyError::at_standby)? {
+            return Err(StandbyError::EtcdLeasesExpired);
+        }
+        pair.sleep(SETTLE).await;
+    }
+    renew_all(pair).await?;
+    // The fences were listed before this check, so none of them belongs to a later cutover away from the etcd.
+    let record = pair.record().await?;
+    if record.epoch != epoch || !matches!(record.phase, Phase::Following | Phase::Fencing) {
+        return Err(Refusal::Superseded.into());
+    }
+    for fence in fences {
+        fence::set(etcd, fence, false).await.map_err(StandbyError::at_standby)?;
+    }
+    Ok(())
+}
+
+/// Keeps the etcd's leases from expiring while no follower renews them.
+pub(super) async fn fence_while_idle<R: Remote>(pair: &Pair<R>) {
+    if let Err(error) = fence::set(&pair.standby, Fence::of(pair.new_epoch()), true).await {
+        pair.warn(format!("cannot fence etcd ({error}), so restart the follower before its leases expire"));
+    }
+}

@@ -1,0 +1,145 @@
+//! Turns each revision of the source into one write to etcd.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use kontiki_kv::standby::{Refusal, Replay, Revision};
+use kontiki_kv::{
+    Command, Compare, CompareResult, CompareTarget, DeleteRangeRequest, KeyRange, KeyValue, PutRequest, RangeRequest,
+    RequestOp, TxnRequest,
+};
+
+use super::leases;
+use crate::standby::error::{StandbyError, shown};
+use crate::standby::pair::Pair;
+use crate::standby::remote::{CallError, Changed, Remote};
+use crate::standby::scope;
+
+/// The default of etcd's `--max-txn-ops`.
+const OPERATIONS_MAX: usize = 128;
+
+pub(in crate::standby) async fn replay<R: Remote>(pair: &Pair<R>, batch: &Replay) -> Result<(), StandbyError> {
+    let etcd = &pair.standby;
+    for revision in &batch.revisions {
+        let puts = revision.changes.iter().filter(|change| change.version != 0 && change.lease != 0);
+        for lease in puts.map(|put| put.lease).collect::<BTreeSet<i64>>() {
+            leases::ensure(pair, lease).await?;
+        }
+        let number = revision.revision;
+        let command = command_for(etcd, revision).await.map_err(StandbyError::at_standby)?;
+        let difference = match etcd.write(&command).await {
+            Ok(Changed { revision, succeeded: true }) if revision == number => continue,
+            // An earlier request for this revision has arrived after all. The caller reads etcd's revision again.
+            Ok(Changed { revision, succeeded: false }) if revision >= number => return Err(Refusal::Superseded.into()),
+            Err(CallError::AlreadyDone) => return Err(Refusal::Superseded.into()),
+            Ok(Changed { succeeded: false, .. }) => {
+                format!("etcd has a different version of key {}", shown(&revision.changes[0].key))
+            }
+            Ok(Changed { revision, .. }) => format!(
+                "etcd has stored it as revision {revision}, because a client has written to etcd or one of its \
+                 leases has expired"
+            ),
+            Err(CallError::Rejected(reason)) => return Err(StandbyError::EtcdRejects(number, reason)),
+            Err(error) => return Err(StandbyError::at_standby(error)),
+        };
+        return Err(StandbyError::Diverged { revision: number, difference });
+    }
+    Ok(())
+}
+
+async fn command_for(etcd: &impl Remote, revision: &Revision) -> Result<Command, CallError> {
+    let changes = &revision.changes;
+    let compare = guard(&changes[0], revision.revision);
+    let keys: BTreeSet<&Bytes> = changes.iter().map(|change| &change.key).collect();
+    if changes.len() <= OPERATIONS_MAX && keys.len() == changes.len() {
+        let success = changes.iter().map(operation).collect();
+        return Ok(Command::Txn(TxnRequest { compare, success, failure: Vec::new() }));
+    }
+    // Only a range deletion or the end of a lease can have changed so many keys, or one key twice.
+    if let Some(id) = revoked_lease(etcd, changes).await? {
+        return Ok(Command::LeaseRevoke { id });
+    }
+    let mut success = Vec::new();
+    let continues_deletion =
+        |one: &KeyValue, next: &KeyValue| one.version == 0 && next.version == 0 && one.key < next.key;
+    for run in changes.chunk_by(continues_deletion) {
+        if run[0].version == 0 {
+            success.extend(deletions(etcd, run).await?);
+        } else {
+            success.push(operation(&run[0]));
+        }
+    }
+    Ok(Command::Txn(TxnRequest { compare, success, failure: Vec::new() }))
+}
+
+/// Conditions that hold before a revision, but not after it, so that a repeated request has no effect.
+fn guard(first: &KeyValue, revision: i64) -> Vec<Compare> {
+    let compare = |result, target| Compare { range: single(&first.key), result, target };
+    let version = match first.version {
+        0 => compare(CompareResult::Greater, CompareTarget::Version(0)),
+        version => compare(CompareResult::Equal, CompareTarget::Version(version - 1)),
+    };
+    vec![version, compare(CompareResult::Less, CompareTarget::ModRevision(revision))]
+}
+
+fn single(key: &Bytes) -> KeyRange {
+    KeyRange { key: key.clone(), range_end: Bytes::new() }
+}
+
+fn delete(range: KeyRange) -> RequestOp {
+    RequestOp::DeleteRange(DeleteRangeRequest { range, prev_kv: false })
+}
+
+fn operation(change: &KeyValue) -> RequestOp {
+    let KeyValue { key, value, lease, version, .. } = change.clone();
+    if version == 0 {
+        delete(single(&key))
+    } else {
+        RequestOp::Put(PutRequest { key, value, lease, ..PutRequest::default() })
+    }
+}
+
+/// The lease whose keys are exactly those that these changes delete.
+async fn revoked_lease(etcd: &impl Remote, changes: &[KeyValue]) -> Result<Option<i64>, CallError> {
+    if changes.iter().any(|change| change.version != 0) {
+        return Ok(None);
+    }
+    let first = etcd.range(&RangeRequest { range: single(&changes[0].key), ..RangeRequest::default() }).await?;
+    let Some(id) = first.kvs.first().map(|kv| kv.lease).filter(|id| *id != 0) else { return Ok(None) };
+    let mut attached = etcd.lease(id, true).await?.keys;
+    attached.sort();
+    Ok(attached.iter().eq(changes.iter().map(|change| &change.key)).then_some(id))
+}
+
+/// Few deletions that remove exactly these keys, which are sorted.
+async fn deletions(etcd: &impl Remote, mut keys: &[KeyValue]) -> Result<Vec<RequestOp>, CallError> {
+    let holds_only = async |range: &KeyRange, keys: usize| {
+        let request = RangeRequest { range: range.clone(), count_only: true, ..RangeRequest::default() };
+        Ok::<bool, CallError>(etcd.range(&request).await?.count == keys as i64)
+    };
+    let range_of =
+        |keys: &[KeyValue]| KeyRange { key: keys[0].key.clone(), range_end: scope::after(&keys[keys.len() - 1].key) };
+    let mut operations = Vec::new();
+    while let Some(first) = keys.first() {
+        // Only with a range that has no end does etcd allow the same transaction to put one of the keys again.
+        let open = KeyRange { key: first.key.clone(), range_end: Bytes::from_static(&[0]) };
+        if holds_only(&open, keys.len()).await? {
+            operations.push(delete(open));
+            break;
+        }
+        // The longest run that no other key interrupts.
+        let mut fits = 1;
+        let mut too_many = keys.len() + 1;
+        while too_many - fits > 1 {
+            let middle = fits.midpoint(too_many);
+            if holds_only(&range_of(&keys[..middle]), middle).await? {
+                fits = middle;
+            } else {
+                too_many = middle;
+            }
+        }
+        operations.push(delete(range_of(&keys[..fits])));
+        keys = &keys[fits..];
+    }
+    Ok(operations)
+}

@@ -1,0 +1,99 @@
+//! Stops the writes to a source, and finds out whether it still has clients.
+//!
+//! A whole store is fenced with a CORRUPT alarm, which also stops deletions, compactions and the expiry of leases. That
+//! would stop the other customers of a shared etcd, so a prefix is fenced by revoking the permissions within it.
+
+use std::time::Duration;
+
+use kontiki_kv::standby::{Fence, Record};
+use kontiki_kv::{Alarm, AuthCommand, Command, ROOT};
+
+use super::error::StandbyError;
+use super::mirror;
+use super::pair::Pair;
+use super::remote::{Activity, CallError, Remote};
+
+/// An etcd without streams has no clients if it receives no request for this long.
+const QUIET: Duration = Duration::from_millis(50);
+
+/// The fences on a store.
+pub(super) async fn raised(store: &impl Remote) -> Result<Vec<Fence>, CallError> {
+    let corrupt = store.alarms().await?.into_iter().filter(|(_, alarm)| *alarm == Alarm::Corrupt);
+    Ok(corrupt.filter_map(|(member, _)| Fence::read(member)).collect())
+}
+
+pub(super) async fn set(store: &impl Remote, fence: Fence, raise: bool) -> Result<(), CallError> {
+    store.write(&Command::Alarm { raise, member: fence.member(), alarm: Alarm::Corrupt }).await.map(drop)
+}
+
+fn is_own(fence: Fence, record: &Record) -> bool {
+    record.cutovers.iter().any(|epoch| fence.is_of(*epoch))
+}
+
+/// Fails if another standby is cutting over, or has done so.
+pub(super) async fn check_no_other<R: Remote>(pair: &Pair<R>, record: &Record) -> Result<(), StandbyError> {
+    let fences = raised(&pair.source).await.map_err(StandbyError::at_source)?;
+    if fences.into_iter().all(|fence| is_own(fence, record)) { Ok(()) } else { Err(StandbyError::ForeignFence) }
+}
+
+/// Stops the writes to the source. Can be repeated.
+pub(super) async fn raise<R: Remote>(pair: &Pair<R>, record: &Record) -> Result<(), StandbyError> {
+    if !record.prefix.is_empty() {
+        return change_permissions(pair, false).await;
+    }
+    set(&pair.source, Fence::of(record.epoch), true).await.map_err(StandbyError::at_source)?;
+    // Of two standbys that raise their fences at the same time, at least one sees the other's.
+    check_no_other(pair, record).await
+}
+
+/// Lifts the fences of all cutovers in the record. None of them may still be able to lead to a promotion.
+///
+/// Each cutover has its own fence, so a request of this call that arrives late cannot lift that of a later one.
+pub(super) async fn lift<R: Remote>(pair: &Pair<R>, record: &Record) -> Result<(), StandbyError> {
+    if !record.prefix.is_empty() {
+        return change_permissions(pair, true).await;
+    }
+    for fence in raised(&pair.source).await.map_err(StandbyError::at_source)? {
+        if is_own(fence, record) {
+            set(&pair.source, fence, false).await.map_err(StandbyError::at_source)?;
+        }
+    }
+    Ok(())
+}
+
+/// The standby's copy of the roles says what to revoke and to grant again. It does not change during a cutover.
+async fn change_permissions<R: Remote>(pair: &Pair<R>, grant: bool) -> Result<(), StandbyError> {
+    let accounts = mirror::accounts_of(&pair.standby).await.map_err(StandbyError::at_standby)?;
+    for (role, permissions) in accounts.roles.into_iter().filter(|(role, _)| role != ROOT) {
+        for permission in permissions {
+            let role = role.clone();
+            let change = match grant {
+                true => AuthCommand::RoleGrantPermission { role, permission },
+                false => AuthCommand::RoleRevokePermission { role, range: permission.range },
+            };
+            match pair.source.write(&Command::Auth(change)).await {
+                Ok(_) | Err(CallError::AlreadyDone) => {}
+                Err(error) => return Err(StandbyError::at_source(error)),
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Describes the clients of an etcd, if it has any. The caller must make no other request to it meanwhile.
+pub(super) async fn clients<R: Remote>(pair: &Pair<R>, etcd: &R) -> Option<String> {
+    let earlier = etcd.activity().await;
+    if earlier.members == 0 || earlier.streams > 0 {
+        return clients_between(&earlier, &earlier);
+    }
+    pair.sleep(QUIET).await;
+    clients_between(&earlier, &etcd.activity().await)
+}
+
+pub(super) fn clients_between(earlier: &Activity, later: &Activity) -> Option<String> {
+    // Sums over different members cannot be compared.
+    let requests = if earlier.unseen == later.unseen { later.requests.saturating_sub(earlier.requests) } else { 0 };
+    let streams = later.streams;
+    (streams > 0 || requests > 0)
+        .then(|| format!("open watch or keep-alive streams: {streams}, new requests: {requests}"))
+}

@@ -1,0 +1,200 @@
+//! Copies what has no revisions, and so appears in no watch: leases, users and roles, and compactions.
+
+use std::collections::BTreeMap;
+
+use futures_util::future::try_join_all;
+use kontiki_kv::standby::{Action, Record, Request, Response, Role, UNKNOWN_TTL};
+use kontiki_kv::{Accounts, Command, KeyRange, RangeRequest};
+use sha2::{Digest, Sha256};
+
+use super::error::StandbyError;
+use super::pair::{Pair, leases_of, unexpected};
+use super::remote::{CallError, Remote, Snapshot};
+use super::{etcd, scope};
+
+/// The number of leases that etcd is asked about at the same time.
+const LEASES_AT_ONCE: usize = 64;
+/// The number of leases in one command.
+const LEASES_PER_COMMAND: usize = 8_192;
+
+/// Which leases etcd is asked about. Its list has only their IDs.
+#[derive(Clone, Copy)]
+pub(super) enum Ask {
+    /// Those whose time to live the standby does not know.
+    New,
+    /// All, unless there are more than this. An ID can be used again with another time to live.
+    AllUpTo(usize),
+}
+
+impl Ask {
+    pub(super) fn includes_known(self, leases: usize) -> bool {
+        matches!(self, Ask::AllUpTo(most) if leases <= most)
+    }
+}
+
+/// The time to live that each of these leases was granted, or zero.
+pub(super) async fn granted_ttls(store: &impl Remote, ids: &[i64]) -> Result<Vec<(i64, i64)>, CallError> {
+    let mut ttls = Vec::with_capacity(ids.len());
+    for ids in ids.chunks(LEASES_AT_ONCE) {
+        let leases = try_join_all(ids.iter().map(|id| store.lease(*id, false))).await?;
+        ttls.extend(ids.iter().copied().zip(leases.iter().map(|lease| lease.granted_ttl)));
+    }
+    Ok(ttls)
+}
+
+/// Gives the standby the source's leases.
+pub(super) async fn leases<R: Remote>(pair: &Pair<R>, record: &Record, ask: Ask) -> Result<(), StandbyError> {
+    if pair.role == Role::SourceOfEtcd {
+        return etcd::mirror_leases(pair, ask).await;
+    }
+    // The standby is read first, so the source's list has every lease of it that has not ended.
+    let own = leases_of(&pair.standby).await.map_err(StandbyError::at_standby)?;
+    let wanted = match leases_of(&pair.source).await {
+        Err(CallError::Unsupported) => leases_of_etcd(&pair.source, &record.prefix, &own, ask).await,
+        leases => leases,
+    };
+    change_leases(pair, record.epoch, &record.prefix, &own, &wanted.map_err(StandbyError::at_source)?).await
+}
+
+async fn leases_of_etcd(
+    etcd: &impl Remote,
+    prefix: &[u8],
+    own: &BTreeMap<i64, i64>,
+    ask: Ask,
+) -> Result<BTreeMap<i64, i64>, CallError> {
+    let mut ids = etcd.lease_ids().await?;
+    ids.retain(|id| prefix.is_empty() || own.contains_key(id));
+    let asks_all = ask.includes_known(ids.len());
+    let mut leases: BTreeMap<i64, i64> = ids.iter().map(|id| (*id, *own.get(id).unwrap_or(&UNKNOWN_TTL))).collect();
+    ids.retain(|id| asks_all || leases[id] == UNKNOWN_TTL);
+    for (id, ttl) in granted_ttls(etcd, &ids).await? {
+        if ttl > 0 {
+            leases.insert(id, ttl);
+        } else if !own.contains_key(&id) {
+            leases.remove(&id); // it has ended since it was listed
+        }
+    }
+    Ok(leases)
+}
+
+/// Gives a Kontiki standby the leases of a snapshot.
+pub(super) async fn set_leases<R: Remote>(
+    pair: &Pair<R>,
+    epoch: u64,
+    prefix: &[u8],
+    wanted: &BTreeMap<i64, i64>,
+) -> Result<(), StandbyError> {
+    let own = leases_of(&pair.standby).await.map_err(StandbyError::at_standby)?;
+    change_leases(pair, epoch, prefix, &own, wanted).await
+}
+
+async fn change_leases<R: Remote>(
+    pair: &Pair<R>,
+    epoch: u64,
+    prefix: &[u8],
+    own: &BTreeMap<i64, i64>,
+    wanted: &BTreeMap<i64, i64>,
+) -> Result<(), StandbyError> {
+    // A lease belongs to a prefix only once a key has been attached to it, and that key has created it at the standby.
+    let is_due = |(id, ttl): &(i64, i64)| own.get(id).map_or(prefix.is_empty(), |known| known != ttl);
+    let granted: Vec<(i64, i64)> = wanted.iter().map(|(id, ttl)| (*id, *ttl)).filter(is_due).collect();
+    let ended: Vec<i64> = own.keys().copied().filter(|id| !wanted.contains_key(id)).collect();
+    for granted in granted.chunks(LEASES_PER_COMMAND) {
+        pair.apply(epoch, Action::Leases { granted: granted.to_vec(), ended: Vec::new() }).await?;
+    }
+    for ended in ended.chunks(LEASES_PER_COMMAND) {
+        pair.apply(epoch, Action::Leases { granted: Vec::new(), ended: ended.to_vec() }).await?;
+    }
+    Ok(())
+}
+
+/// A number that changes with the source's users and roles. With etcd 3.4, it misses changes of passwords.
+pub(super) async fn accounts_mark<R: Remote>(pair: &Pair<R>) -> Result<u64, StandbyError> {
+    if let Some((enabled, revision)) = pair.source.auth_status().await.map_err(StandbyError::at_source)? {
+        return Ok(revision << 1 | u64::from(enabled));
+    }
+    let mut hash = Sha256::new();
+    for command in pair.source.listed_accounts().await.map_err(StandbyError::at_source)?.commands() {
+        hash.update(Command::Auth(command).encode());
+    }
+    Ok(u64::from_be_bytes(*hash.finalize().first_chunk().expect("a digest has 32 bytes")))
+}
+
+/// A store's users, with the hashes of their passwords, and its roles. etcd reveals the hashes only in a snapshot.
+pub(super) async fn accounts_of(store: &impl Remote) -> Result<Accounts, CallError> {
+    match store.standby(&Request::Accounts).await {
+        Ok(Response::Accounts(accounts)) => Ok(accounts),
+        Ok(_) => Err(unexpected()),
+        Err(CallError::Unsupported) => {
+            let listed = store.listed_accounts().await?;
+            if listed.users.is_empty() {
+                return Ok(listed);
+            }
+            Ok(store.snapshot().await?.contents().accounts.clone())
+        }
+        Err(error) => Err(error),
+    }
+}
+
+/// Gives the standby the source's users and roles, unless `known` is their mark.
+pub(super) async fn accounts<R: Remote>(
+    pair: &Pair<R>,
+    record: &Record,
+    known: Option<u64>,
+) -> Result<(), StandbyError> {
+    let mark = accounts_mark(pair).await?;
+    if known == Some(mark) {
+        return Ok(());
+    }
+    let wanted = scope::accounts_of(&record.prefix, accounts_of(&pair.source).await.map_err(StandbyError::at_source)?);
+    let accounts = match pair.role {
+        Role::Standby => Some(wanted),
+        Role::SourceOfEtcd => etcd::set_accounts(&pair.standby, &wanted).await.map(|()| None)?,
+    };
+    pair.apply(record.epoch, Action::Accounts { accounts, mark }).await
+}
+
+/// Compacts the standby as far as the source has been compacted. `known` is the result of the last call, or 1.
+pub(super) async fn compaction<R: Remote>(pair: &Pair<R>, epoch: u64, known: i64) -> Result<i64, StandbyError> {
+    let compacted = match pair.source_status().await? {
+        Some(status) => status.compacted,
+        None => compacted_revision(&pair.source, known).await.map_err(StandbyError::at_source)?,
+    };
+    if compacted <= known || compacted > pair.state().await?.revision {
+        return Ok(known);
+    }
+    match pair.role {
+        Role::Standby => pair.apply(epoch, Action::Compact { revision: compacted }).await?,
+        Role::SourceOfEtcd => match pair.standby.write(&Command::Compact { revision: compacted }).await {
+            Ok(_) | Err(CallError::Compacted) => {}
+            Err(error) => return Err(StandbyError::at_standby(error)),
+        },
+    }
+    Ok(compacted)
+}
+
+/// etcd has no call that returns its compacted revision, so this searches for the first revision that can be read.
+async fn compacted_revision(etcd: &impl Remote, known: i64) -> Result<i64, CallError> {
+    let is_readable = async |revision: i64| {
+        let range = KeyRange { key: "\0".into(), ..KeyRange::default() };
+        match etcd.range(&RangeRequest { range, revision, count_only: true, ..RangeRequest::default() }).await {
+            Ok(_) => Ok(true),
+            Err(CallError::Compacted) => Ok(false),
+            Err(error) => Err(error),
+        }
+    };
+    if is_readable(known).await? {
+        return Ok(known);
+    }
+    let mut gone = known;
+    let mut readable = etcd.head().await?.revision;
+    while readable - gone > 1 {
+        let middle = gone + (readable - gone) / 2;
+        if is_readable(middle).await? {
+            readable = middle;
+        } else {
+            gone = middle;
+        }
+    }
+    Ok(readable)
+}
