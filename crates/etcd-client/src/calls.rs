@@ -1,10 +1,12 @@
 //! Calls that several commands make.
 
+use futures_util::{Stream, StreamExt as _, stream};
 use kontiki_api::rpc::alarm_request::AlarmAction;
 use kontiki_api::rpc::{
     AlarmRequest, AlarmResponse, AlarmType, AuthEnableRequest, AuthRoleAddRequest, AuthUserGrantRoleRequest,
-    RangeRequest,
+    LeaseKeepAliveRequest, RangeRequest,
 };
+use tokio::sync::oneshot;
 use tonic::{Code, Status};
 
 use crate::connection::Connection;
@@ -27,6 +29,23 @@ pub async fn confirmed_read(member: &Connection) -> Result<(), Status> {
         Err(status) if status.code() == Code::PermissionDenied => Ok(()),
         other => other.map(|_| ()),
     }
+}
+
+/// Renews leases. Those that do not exist are skipped.
+pub async fn renew_leases(to: &Connection, ids: &[i64]) -> Result<(), Status> {
+    let (requests, _open) = held_open(ids.iter().map(|id| LeaseKeepAliveRequest { id: *id }).collect());
+    let mut responses = to.lease().lease_keep_alive(requests).await?.into_inner();
+    for _ in ids {
+        responses.message().await?.ok_or_else(|| Status::unavailable("the server has ended the lease renewals"))?;
+    }
+    Ok(())
+}
+
+/// A stream of requests that ends only when the second result is dropped. etcd's proxy discards the outstanding
+/// responses when the requests end, and a stream that never ends would keep the call open at the server.
+pub fn held_open<T: Send>(requests: Vec<T>) -> (impl Stream<Item = T> + Send, oneshot::Sender<()>) {
+    let (open, closed) = oneshot::channel();
+    (stream::iter(requests).chain(stream::pending()).take_until(closed), open)
 }
 
 /// Enables authentication. If only the role of the user root is missing, it is granted first.

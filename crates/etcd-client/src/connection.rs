@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use bytes::Bytes;
 use kontiki_api::election::election_client::ElectionClient;
 use kontiki_api::health::HealthCheckRequest;
 use kontiki_api::health::health_check_response::ServingStatus;
@@ -14,11 +15,13 @@ use kontiki_api::rpc::{
 };
 use kontiki_cli::Failure;
 use tokio::time::timeout;
+use tonic::client::Grpc;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use tonic::{Request, Status};
+use tonic_prost::ProstCodec;
 
 use super::messages::Refusal;
 use super::names::Names;
@@ -124,6 +127,15 @@ impl Connection {
         lock, LockClient);
     client!(/// Elections.
         election, ElectionClient);
+
+    /// Makes a call that has no generated client. Its request and its response are one field of bytes each.
+    pub async fn call(&self, path: &'static str, request: Bytes) -> Result<Bytes, Status> {
+        let link = InterceptedService::new(self.channel.clone(), self.token.clone());
+        let mut client = Grpc::with_origin(link, self.origin.clone()).max_decoding_message_size(self.limits.receive);
+        client.ready().await.map_err(|error| Status::from_error(error.into()))?;
+        let path = http::uri::PathAndQuery::from_static(path);
+        Ok(client.unary(Request::new(request), path, ProstCodec::default()).await?.into_inner())
+    }
 
     /// Turns the error of a call into the error of the command.
     pub fn failure(&self, status: &Status) -> Failure {

@@ -38,6 +38,9 @@ const TIMED_OUT: &str = "context deadline exceeded: ";
 /// gRPC servers close connections whose clients send pings more often than this.
 const KEEPALIVE_TIME_MIN: Duration = Duration::from_secs(10);
 
+/// Each stream that is not being read can use up 2 MiB of this. The others must not stall meanwhile.
+const CONNECTION_WINDOW_BYTES: u32 = 64 << 20;
+
 /// The longest time for which a command is delayed to find out whether the cluster has tenants.
 const TENANTS_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -352,7 +355,8 @@ impl Context {
         let channel = Endpoint::from_shared(address.uri(tls.is_some()))
             .map_err(|error| Trouble::settings(Trouble::of(&error).text))?
             .http2_keep_alive_interval(self.settings.keepalive_time.max(KEEPALIVE_TIME_MIN))
-            .keep_alive_timeout(self.settings.keepalive_timeout);
+            .keep_alive_timeout(self.settings.keepalive_timeout)
+            .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
         let connector = Connector { address: address.clone(), tls: tls.clone() };
         let limit = self.dial_timeout();
         let channel = timeout(limit, channel.connect_with_connector(connector)).await;

@@ -1,7 +1,4 @@
 //! `kontiki export`: writes a snapshot that etcd's own tools restore.
-//!
-//! A snapshot of ours is first made a state in a temporary file, because only a state can be read in the order of its
-//! history.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -12,17 +9,17 @@ use kontiki_cli::Failure;
 use kontiki_cli::file_kinds::refuse_ranges_backup;
 use kontiki_cli::output::{gotext, print};
 use kontiki_cli::pipes::{is_stream, with_plain_file};
-use kontiki_cli::progress::Progress;
 use kontiki_etcd_client::Context;
 use kontiki_etcd_client::settings::Settings;
 use kontiki_etcd_files::{Database, Error as FileError};
-use kontiki_kv::{Kv, KvError, Options, SnapshotSink};
-use kontiki_store::{SnapshotError, SnapshotFile, SnapshotOrigin, offline_snapshot};
+use kontiki_kv::Kv;
+use kontiki_store::{SnapshotOrigin, offline_snapshot};
 use kontiki_world::data_dir::directory_of;
 
 use crate::download::{append, download};
-use crate::etcd::{Error, backend, save, spool_file, temporary_file};
+use crate::etcd::{Error, save, spool_file};
 use crate::runtime::runtime;
+use crate::unpack::unpack;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -81,7 +78,7 @@ fn export(ExportArgs { file: path, data_dir, snapshot, settings }: ExportArgs) -
                  restore",
             ));
         }
-        Ok(open(plain, dir)?)
+        Ok(unpack(plain, dir)?)
     })?;
     drop(received);
     // For the other sources, this was said when they were read.
@@ -121,26 +118,6 @@ fn fetch(mut settings: Settings, file: &File, dir: &Path) -> Result<(), Failure>
         settings.discover().await?;
         download(&Context::new(settings)?, file, dir).await
     })
-}
-
-/// The state of a snapshot file.
-fn open(path: &Path, dir: &Path) -> Result<(Kv, SnapshotOrigin), Error> {
-    let progress = Progress::of_bytes("reading", 2 * path.metadata().map_or(0, |found| found.len()));
-    let snapshot = SnapshotFile::open(path, true, &mut |bytes| progress.advance(bytes))?;
-    let file = temporary_file(dir)?;
-    let same = file.try_clone().map_err(FileError::io("use a temporary file in", dir))?;
-    let mut sink = SnapshotSink::create(backend(same, dir)?, 0)?;
-    snapshot.pieces(&mut |offset, piece| {
-        progress.advance(piece.len() as u64);
-        sink.write(&piece).map_err(|source| match source {
-            KvError::Snapshot { .. } => {
-                SnapshotError::Content { path: path.to_owned(), offset, what: source.to_string() }
-            }
-            source => SnapshotError::Kv { path: dir.to_owned(), source },
-        })
-    })?;
-    sink.finish()?;
-    Ok((Kv::open(backend(file, dir)?, Options::default())?, snapshot.header().origin))
 }
 
 /// Writes the file under a temporary name, and renames it when it is durable.

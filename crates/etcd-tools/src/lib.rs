@@ -1,7 +1,7 @@
 //! The commands for a cluster of the etcd store, and for its files. Each public module is one command.
 //!
 //! What several commands need is beside them: the [`health`] of a cluster, the [`new_member`] that a restore creates, and the
-//! conversion of [`etcd`]'s files.
+//! conversion of [`etcd`]'s files, and a [`remote`] store as a follower sees it.
 //!
 //! This crate is internal to the program `kontiki`: its items can change in any version.
 #![allow(missing_docs, rustdoc::private_intra_doc_links)]
@@ -18,11 +18,15 @@ mod health;
 pub mod import;
 mod new_member;
 pub mod recover;
+mod remote;
 mod restore_target;
 mod runtime;
 mod scope;
+pub mod standby;
 pub mod tenant;
 mod tenants;
+mod two_clusters;
+mod unpack;
 
 /// The part of the program's command line that tests need.
 #[cfg(test)]

@@ -8,7 +8,7 @@ use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use kontiki_cli::file_kinds::is_store_dir;
 use kontiki_cli::inspect::{CheckArgs, DumpArgs};
 use kontiki_etcd_member::version;
-use kontiki_etcd_tools::{backup_commands, check, ctl, doctor, dump, export, import, recover, tenant};
+use kontiki_etcd_tools::{backup_commands, check, ctl, doctor, dump, export, import, recover, standby, tenant};
 use kontiki_lab_bench as bench;
 #[cfg(feature = "playground")]
 use kontiki_lab_tools::playground;
@@ -81,6 +81,8 @@ enum Command {
     Recover(Box<recover::RecoverArgs>),
     /// Migrate from etcd: convert a stopped member's data directory, or copy a running cluster
     Import(Box<import::ImportArgs>),
+    /// Follow a running etcd or Kontiki with equal revisions, and switch over without stopping the clients
+    Standby(Box<standby::StandbyArgs>),
     /// Export a snapshot in etcd's format, for `etcdutl snapshot restore`
     Export(Box<export::ExportArgs>),
     /// Diagnose problems with a host and a cluster, and recommend fixes
@@ -146,6 +148,7 @@ fn run(command: Command) -> ExitCode {
         Command::Backup(args) => backup_commands::run(*args),
         Command::Recover(args) => recover::run(&args),
         Command::Import(args) => import::run(&args),
+        Command::Standby(args) => standby::run(&args),
         Command::Export(args) => export::run(*args),
         Command::Doctor(args) => doctor::run(*args, ranges::SPECIALIST),
         Command::Check(args) if is_store_dir(&args.dir) => store::check_dir(&args),

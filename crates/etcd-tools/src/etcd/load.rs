@@ -84,7 +84,7 @@ pub fn load(database: &Database, meta: &Meta, near: &Path) -> Result<Loader, Err
 }
 
 /// Decodes a row of the history. None for the empty row by which etcdutl raises the revision.
-fn version(database: &Database, meta: &Meta, key: &[u8], row: Bytes) -> Result<Option<Written>, FileError> {
+pub fn version(database: &Database, meta: &Meta, key: &[u8], row: Bytes) -> Result<Option<Written>, FileError> {
     let place = Place::decode(key)
         .ok_or_else(|| database.damaged("a revision number in the `key` bucket cannot be decoded"))?;
     let Place { revision, sub, deleted } = place;
@@ -101,7 +101,8 @@ fn version(database: &Database, meta: &Meta, key: &[u8], row: Bytes) -> Result<O
     }))
 }
 
-fn leases(database: &Database) -> Result<Vec<(i64, i64)>, FileError> {
+/// The ID and the time to live of each lease.
+pub fn leases(database: &Database) -> Result<Vec<(i64, i64)>, FileError> {
     let mut leases = Vec::new();
     database.rows(schema::LEASES, |key, row| {
         let is_sound = |lease: &Lease| key[..] == lease.id.to_be_bytes() && (1..=LEASE_TTL_MAX).contains(&lease.ttl);
@@ -113,7 +114,8 @@ fn leases(database: &Database) -> Result<Vec<(i64, i64)>, FileError> {
     Ok(leases)
 }
 
-fn accounts(database: &Database) -> Result<Accounts, FileError> {
+/// The users and roles.
+pub fn accounts(database: &Database) -> Result<Accounts, FileError> {
     let (enabled, revision) = schema::auth_status(database)?;
     let mut accounts = Accounts { enabled, revision, ..Accounts::default() };
     let unreadable =
@@ -132,7 +134,7 @@ fn accounts(database: &Database) -> Result<Accounts, FileError> {
 }
 
 /// None if it grants nothing. Old versions of etcd store such permissions.
-pub(super) fn permission(given: auth::Permission) -> Option<Permission> {
+pub fn permission(given: auth::Permission) -> Option<Permission> {
     let kinds = [PermissionKind::Read, PermissionKind::Write, PermissionKind::ReadWrite];
     let kind = *kinds.get(usize::try_from(given.perm_type).ok()?)?;
     let auth::Permission { key, range_end, .. } = given;
@@ -141,7 +143,7 @@ pub(super) fn permission(given: auth::Permission) -> Option<Permission> {
 }
 
 /// The alarm with this number.
-pub(super) fn alarm(number: i32) -> Option<Alarm> {
+pub fn alarm(number: i32) -> Option<Alarm> {
     match number {
         1 => Some(Alarm::NoSpace),
         2 => Some(Alarm::Corrupt),

@@ -17,8 +17,16 @@ pub fn save(state: &Reader, file: &File, path: &Path) -> Result<u64, Error> {
     let io = FileError::io("write", path);
     let mut writer = DatabaseWriter::new(file);
     let progress = Progress::of_bytes("writing", state.size().1);
+    // A store that was the standby of a prefix has revisions without changes. etcd has such gaps only in its compacted
+    // history, and would otherwise start at the revision of the last change.
+    let mut compacted = state.compacted();
+    let mut last = compacted.max(1);
     state.history(|Written { kv, sub, deleted }| {
         let KeyValue { key, create_revision, mod_revision, version, value, lease } = kv;
+        if mod_revision > last + 1 {
+            compacted = mod_revision - 1;
+        }
+        last = last.max(mod_revision);
         let row = match deleted {
             true => mvccpb::KeyValue { key, ..mvccpb::KeyValue::default() },
             false => mvccpb::KeyValue { key, create_revision, mod_revision, version, value, lease },
@@ -28,7 +36,10 @@ pub fn save(state: &Reader, file: &File, path: &Path) -> Result<u64, Error> {
         writer.put(place.encode(), row.encode_to_vec()).map_err(|error| Error::File(io(error)))
     })?;
     writer.end_bucket(schema::KEYS).map_err(&io)?;
-    for (name, mut rows) in other_buckets(state)? {
+    if state.revision() > last {
+        compacted = state.revision();
+    }
+    for (name, mut rows) in other_buckets(state, compacted)? {
         rows.sort();
         rows.into_iter().try_for_each(|(key, row)| writer.put(key, row)).map_err(&io)?;
         writer.end_bucket(name).map_err(&io)?;
@@ -38,17 +49,13 @@ pub fn save(state: &Reader, file: &File, path: &Path) -> Result<u64, Error> {
 
 type Rows = Vec<(Vec<u8>, Vec<u8>)>;
 
-fn other_buckets(state: &Reader) -> Result<[(&'static [u8], Rows); 9], Error> {
+fn other_buckets(state: &Reader, compacted: i64) -> Result<[(&'static [u8], Rows); 9], Error> {
     let (index, term) = state.applied();
-    let meta = Meta { index, term, compacted: state.compacted(), version: None };
+    let meta = Meta { index, term, compacted, version: None };
     let lease = |(id, ttl): (i64, i64)| (id.to_be_bytes().to_vec(), Lease { id, ttl }.encode_to_vec());
     let alarm = |(member_id, alarm)| {
-        let alarm = match alarm {
-            Alarm::NoSpace => rpc::AlarmType::Nospace,
-            Alarm::Corrupt => rpc::AlarmType::Corrupt,
-        };
         // etcd clears an alarm by these bytes, so they must be the ones that it would write.
-        (rpc::AlarmMember { member_id, alarm: alarm.into() }.encode_to_vec(), Vec::new())
+        (rpc::AlarmMember { member_id, alarm: alarm_number(alarm) }.encode_to_vec(), Vec::new())
     };
     let Accounts { enabled, revision, users, roles } = state.accounts();
     let users = users.into_iter().map(|(name, password, roles)| {
@@ -76,11 +83,20 @@ fn other_buckets(state: &Reader) -> Result<[(&'static [u8], Rows); 9], Error> {
     ])
 }
 
-fn permission(Permission { kind, range }: Permission) -> auth::Permission {
+/// A permission as etcd encodes it.
+pub fn permission(Permission { kind, range }: Permission) -> auth::Permission {
     let kind = match kind {
         PermissionKind::Read => auth::permission::Type::Read,
         PermissionKind::Write => auth::permission::Type::Write,
         PermissionKind::ReadWrite => auth::permission::Type::Readwrite,
     };
     auth::Permission { perm_type: kind.into(), key: range.key, range_end: range.range_end }
+}
+
+/// An alarm as etcd encodes it.
+pub fn alarm_number(alarm: Alarm) -> i32 {
+    match alarm {
+        Alarm::NoSpace => rpc::AlarmType::Nospace.into(),
+        Alarm::Corrupt => rpc::AlarmType::Corrupt.into(),
+    }
 }

@@ -4,12 +4,14 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
 use kontiki_cli::Failure;
 use kontiki_cli::goflags;
 use kontiki_cli::output::Form;
 use kontiki_etcd_client::Context;
-use kontiki_etcd_client::names::Names;
-use kontiki_etcd_client::settings::{Login, Settings, TlsSettings, endpoint};
+use kontiki_etcd_client::settings::endpoint;
+
+use crate::two_clusters::{Source, Target};
 
 /// At the end of the help.
 const EXAMPLES: &str = "\
@@ -69,7 +71,11 @@ conflicts_with_all = ["follow", "resume", "force", "passwords"])]
     /// With --from and --data-dir: token that distinguishes the new cluster from other clusters
     #[arg(long, default_value = "etcd-cluster", requires_all = ["data_dir", "from"], value_name = "TOKEN")]
     pub initial_cluster_token: String,
-    /// After the initial copy, keep replicating changes until interrupted (Ctrl-C), to minimize downtime at cutover
+    /// Import only the keys with this prefix, with their revisions, leases, roles and users. The target must be empty
+    #[arg(long, requires = "from", conflicts_with_all = ["force", "passwords"], value_parser = NonEmptyStringValueParser::new())]
+    pub prefix: Option<String>,
+    /// After the initial copy, keep replicating changes until interrupted (Ctrl-C). To switch without stopping the
+    /// clients, use `kontiki standby` instead
     #[arg(long, requires = "from")]
     pub follow: bool,
     /// Resume an interrupted import, writing only the keys that differ
@@ -96,83 +102,26 @@ conflicts_with_all = ["follow", "resume", "force", "passwords"])]
     pub write_out: Form,
 }
 
-#[derive(Args, Debug)]
-struct Source {
-    /// User for the source cluster: name or name:password. Must be root if authentication is enabled in etcd
-    #[arg(long, env = "KONTIKI_FROM_USER", hide_env_values = true)]
-    from_user: Option<String>,
-    /// Password for --from-user
-    #[arg(long, env = "KONTIKI_FROM_PASSWORD", hide_env_values = true)]
-    from_password: Option<String>,
-    /// CA bundle for verifying the source cluster's certificates
-    #[arg(long, value_name = "FILE")]
-    from_cacert: Option<String>,
-    /// Client certificate for the source cluster
-    #[arg(long, value_name = "FILE")]
-    from_cert: Option<String>,
-    /// Private key for --from-cert
-    #[arg(long, value_name = "FILE")]
-    from_key: Option<String>,
-    /// Do not verify the source cluster's certificates, for example if etcd runs with --auto-tls
-    #[arg(long)]
-    from_insecure_skip_tls_verify: bool,
-}
-
-#[derive(Args, Debug)]
-struct Target {
-    /// User for the target cluster: name or name:password
-    #[arg(long, env = "KONTIKI_TO_USER", hide_env_values = true)]
-    to_user: Option<String>,
-    /// Password for --to-user
-    #[arg(long, env = "KONTIKI_TO_PASSWORD", hide_env_values = true)]
-    to_password: Option<String>,
-    /// CA bundle for verifying the target cluster's certificates
-    #[arg(long, value_name = "FILE")]
-    to_cacert: Option<String>,
-    /// Client certificate for the target cluster
-    #[arg(long, value_name = "FILE")]
-    to_cert: Option<String>,
-    /// Private key for --to-cert
-    #[arg(long, value_name = "FILE")]
-    to_key: Option<String>,
-    /// Do not verify the target cluster's certificates
-    #[arg(long)]
-    to_insecure_skip_tls_verify: bool,
-}
-
 impl ImportArgs {
     /// The connection to etcd.
     pub fn source(&self) -> Result<Context, Failure> {
-        let from = &self.source;
-        let tls = TlsSettings {
-            cacert: from.from_cacert.clone(),
-            cert: from.from_cert.clone(),
-            key: from.from_key.clone(),
-            insecure_skip_tls_verify: from.from_insecure_skip_tls_verify,
-            ..TlsSettings::default()
-        };
-        let login = Login { user: from.from_user.clone(), password: from.from_password.clone(), auth_jwt_token: None };
-        Context::new(Settings::of(self.from.clone(), login, tls, self.command_timeout).named(Names::Source))
+        Context::new(self.source.settings(&self.from, self.command_timeout))
     }
 
     /// The connection to the target, at these endpoints.
     pub fn target(&self, endpoints: &[String]) -> Result<Context, Failure> {
-        let to = &self.target;
-        let tls = TlsSettings {
-            cacert: to.to_cacert.clone(),
-            cert: to.to_cert.clone(),
-            key: to.to_key.clone(),
-            insecure_skip_tls_verify: to.to_insecure_skip_tls_verify,
-            ..TlsSettings::default()
-        };
-        let login = Login { user: to.to_user.clone(), password: to.to_password.clone(), auth_jwt_token: None };
-        Context::new(Settings::of(endpoints.to_vec(), login, tls, self.command_timeout).named(Names::Target))
+        Context::new(self.target.settings(endpoints, self.command_timeout))
+    }
+
+    /// The connection to a target that gets the users of the source.
+    pub fn standby(&self, endpoints: &[String]) -> Result<Context, Failure> {
+        let mut settings = self.target.standby_settings(&self.source, endpoints, self.command_timeout);
+        settings.tenant.clone_from(&self.tenant);
+        Context::new(settings)
     }
 
     /// The name and password for etcd, if both are known.
     pub fn known_login(&self) -> Option<(String, String)> {
-        let from = &self.source;
-        let login = Login { user: from.from_user.clone(), password: from.from_password.clone(), auth_jwt_token: None };
-        login.given().and_then(|(name, password)| Some((name.to_owned(), password?.to_owned())))
+        self.source.login().given().and_then(|(name, password)| Some((name.to_owned(), password?.to_owned())))
     }
 }

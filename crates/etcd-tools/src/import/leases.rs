@@ -4,14 +4,12 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use futures_util::{StreamExt, stream};
 use kontiki_api::rpc::{
-    LeaseGrantRequest, LeaseKeepAliveRequest, LeaseLeasesRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest,
-    LeaseTimeToLiveResponse,
+    LeaseGrantRequest, LeaseLeasesRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
 };
 use kontiki_cli::Failure;
 use kontiki_etcd_client::messages::Refusal;
-use kontiki_etcd_client::{Connection, Context};
+use kontiki_etcd_client::{Connection, Context, calls};
 use tokio::time::{Instant, sleep};
 
 /// Time between two requests for the leases of the source.
@@ -29,10 +27,16 @@ impl<'a> Leases<'a> {
     /// Grants all leases of the source in the target.
     pub async fn bring(source: &'a Context, target: &'a Context) -> Result<Leases<'a>, Failure> {
         let leases = Leases { source, target, granted: RefCell::default() };
-        for id in leases.listed().await? {
-            leases.ensure(id).await?;
-        }
+        leases.add_new().await?;
         Ok(leases)
+    }
+
+    /// Grants the leases that the target does not have yet.
+    pub async fn add_new(&self) -> Result<(), Failure> {
+        for id in self.listed().await? {
+            self.ensure(id).await?;
+        }
+        Ok(())
     }
 
     /// Number of leases.
@@ -109,19 +113,7 @@ impl<'a> Leases<'a> {
 
     async fn renew(&self) -> Result<(), Failure> {
         let ids: Vec<i64> = self.granted.borrow().keys().copied().collect();
-        let renew = async |to: &Connection| {
-            // The stream of requests stays open until all responses have arrived, because etcd's proxy drops the others
-            // when it ends.
-            let requests: Vec<_> = ids.iter().map(|id| LeaseKeepAliveRequest { id: *id }).collect();
-            let requests = stream::iter(requests).chain(stream::pending());
-            let mut answers = to.lease().lease_keep_alive(requests).await?.into_inner();
-            for _ in &ids {
-                if answers.message().await?.is_none() {
-                    break;
-                }
-            }
-            Ok(())
-        };
+        let renew = async |to: &Connection| calls::renew_leases(to, &ids).await;
         if ids.is_empty() { Ok(()) } else { self.target.read(renew).await }
     }
 }

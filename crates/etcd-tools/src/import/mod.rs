@@ -6,17 +6,19 @@
 //! 2. [`leases`]: grants the leases with the same IDs, and renews them as long as they exist in the source.
 //! 3. [`write`](mod@write): writes the keys in the order of their revisions, with one transaction for each revision.
 //! 4. [`access`]: copies roles, permissions and users.
-//! 5. [`follow`]: if requested, copies all later changes until interrupted.
-//! 6. [`sum`]: compares the number of keys and a hash of both clusters. [`report`] lists what was copied and what could
+//! 5. [`sum`]: compares the number of keys and a hash of both clusters. [`report`] lists what was copied and what could
 //!    not be.
+//!
+//! With `--follow` or `--prefix`, the target becomes a [`replica`] instead. If it cannot, because it has data or is an etcd,
+//! `--follow` repeats the first three steps.
 
 mod access;
 mod args;
-mod follow;
 mod host;
 mod leases;
 mod pages;
 mod passwords;
+mod replica;
 mod report;
 mod spool;
 mod sum;
@@ -29,33 +31,38 @@ mod write;
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use kontiki_api::rpc::StatusRequest;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use kontiki_cli::Failure;
 use kontiki_cli::output::{Form, print};
 use kontiki_cli::owner::NewDirectory;
+use kontiki_etcd_client::session::asked_to_end;
 use kontiki_etcd_client::{Connection, Context};
 
 use access::{Access, Brought};
 pub use args::ImportArgs;
-use follow::Followed;
 use host::Host;
 use leases::Leases;
+use pages::{Pages, present_revision};
 use report::{Auth, Report};
 use spool::Spool;
 use write::{Cut, Written};
 
 use crate::runtime::runtime;
 
+/// The pause before a copy through the API is repeated.
+const REPEAT_EVERY: Duration = Duration::from_secs(1);
+
 /// Runs the import, and reports an error on standard error.
 pub fn run(args: &ImportArgs) -> ExitCode {
     let outcome = match &args.data_dir {
         Some(dir) if args.from.is_empty() => takeover::run(args, dir),
         Some(_) | None => runtime().and_then(|runtime| match &args.tenant {
-            Some(name) => runtime.block_on(tenant::run(args, name)),
-            None => runtime.block_on(import(args)),
+            Some(name) if args.prefix.is_none() => runtime.block_on(tenant::run(args, name)),
+            Some(_) | None => runtime.block_on(Box::pin(import(args))),
         }),
     };
     match outcome {
@@ -72,8 +79,7 @@ async fn import(args: &ImportArgs) -> Result<(), Failure> {
         None => None,
     };
     let endpoints = host.as_ref().map_or(args.to.clone(), |host| vec![host.endpoint.clone()]);
-    let target = args.target(&endpoints)?;
-    let report = bring(args, &source, &target).await;
+    let report = copy(args, &source, &endpoints).await;
     if let Some(host) = host {
         host.stop().await?;
     }
@@ -91,14 +97,32 @@ async fn import(args: &ImportArgs) -> Result<(), Failure> {
     }
 }
 
-async fn bring(args: &ImportArgs, source: &Context, target: &Context) -> Result<Report, Failure> {
+async fn copy(args: &ImportArgs, source: &Context, endpoints: &[String]) -> Result<Report, Failure> {
     let start = Instant::now();
+    let target = args.target(endpoints)?;
+    if let Some(name) = &args.tenant {
+        tenant::create_if_missing(args, name).await?;
+    }
+    let report = match replica::prepare(args, endpoints).await? {
+        Some(pair) => replica::import(args, &pair, endpoints).await?,
+        None => bring(args, source, &target).await?,
+    };
+    Ok(Report {
+        source: args.from.join(","),
+        source_version: version(source).await?,
+        target: args.data_dir.as_ref().map_or(args.to.join(","), |directory| directory.display().to_string()),
+        took: start.elapsed(),
+        ..report
+    })
+}
+
+/// Copies through the API of both clusters.
+async fn bring(args: &ImportArgs, source: &Context, target: &Context) -> Result<Report, Failure> {
     let passwords = passwords(args)?;
     let going_on = args.resume || args.force;
     if !going_on {
         target::refuse_data(target).await?;
     }
-    let version = version(source).await?;
     let mut spool = Spool::fill(source).await?;
     let extra = if going_on { target::compare(target, &mut spool).await? } else { Vec::new() };
     let deleted = target::settle_extra(target, extra, args.force).await?;
@@ -111,29 +135,25 @@ async fn bring(args: &ImportArgs, source: &Context, target: &Context) -> Result<
             eprintln!("WARNING: --passwords lists the user {name}, who does not exist in etcd");
         }
         let brought = access::write(target, &access, &passwords).await?;
-        let followed = match args.follow {
-            true => Some(follow::follow(source, target, &leases, spool.revision, args.max_txn_ops).await?),
-            false => None,
-        };
+        let followed =
+            if args.follow { Some(repeat(source, target, &leases, spool.revision, cut).await?) } else { None };
         Ok::<_, Failure>((written, access, brought, followed))
     };
     let (written, access, brought, followed) = tokio::select! {
         done = work => done?,
         failure = leases.keep() => return Err(failure),
     };
-    let (source_sum, revision) = match &followed {
-        Some(followed) => (sum::of_cluster(source, followed.revision).await?, followed.revision),
-        None => (spool.sum(|pair| pair.lease != 0 && !leases.contains(pair.lease))?, spool.revision),
+    let (revision, changes_followed) = followed.unwrap_or((spool.revision, 0));
+    let source_sum = match followed {
+        Some(_) => sum::of(Pages::new(source, revision)).await?,
+        None => spool.sum(|pair| pair.lease != 0 && !leases.contains(pair.lease))?,
     };
-    let target_sum = sum::of_cluster(target, 0).await?;
+    let target_sum = sum::of(Pages::new(target, 0)).await?;
     let auth = enable_access(target, &access, &brought).await?;
     let Written { keys, transactions, split, expired } = written;
     Ok(Report {
-        source: args.from.join(","),
-        source_version: version,
-        target: args.data_dir.as_ref().map_or(args.to.join(","), |directory| directory.display().to_string()),
         revision,
-        revision_at_end: follow::present_revision(source).await?,
+        revision_at_end: present_revision(source).await?,
         keys_written: keys,
         keys_there_already: (spool.len() as u64).saturating_sub(keys + expired),
         keys_deleted: deleted,
@@ -141,7 +161,7 @@ async fn bring(args: &ImportArgs, source: &Context, target: &Context) -> Result<
         transactions,
         split,
         expired,
-        changes_followed: followed.as_ref().map_or(0, |Followed { changes, .. }| *changes),
+        changes_followed,
         leases: leases.len() as u64,
         roles: access.roles.len() as u64,
         users: access.users.len() as u64,
@@ -150,8 +170,40 @@ async fn bring(args: &ImportArgs, source: &Context, target: &Context) -> Result<
         access_changed: access::read(source).await?.revision != access.revision,
         source_sum,
         target_sum,
-        took: start.elapsed(),
+        ..Report::default()
     })
+}
+
+/// Copies the keys that differ, again and again until a signal arrives, and then once more. Returns the source's revision
+/// and the number of keys that were written or deleted.
+async fn repeat(
+    source: &Context,
+    target: &Context,
+    leases: &Leases<'_>,
+    mut revision: i64,
+    cut: Cut,
+) -> Result<(i64, u64), Failure> {
+    eprintln!("copying changes from etcd after revision {revision}; press Ctrl-C once etcd's clients have stopped");
+    let mut stop = std::pin::pin!(asked_to_end());
+    let mut changes = 0;
+    let mut is_last = false;
+    while !is_last {
+        tokio::select! {
+            biased;
+            () = &mut stop => is_last = true,
+            () = sleep(REPEAT_EVERY) => {}
+        }
+        if present_revision(source).await? == revision {
+            continue;
+        }
+        let mut spool = Spool::fill(source).await?;
+        leases.add_new().await?;
+        let extra = target::compare(target, &mut spool).await?;
+        changes += target::settle_extra(target, extra, true).await?;
+        changes += write::write(target, &spool, leases, cut).await?.keys;
+        revision = spool.revision;
+    }
+    Ok((revision, changes))
 }
 
 /// The passwords of the file, and the one from the login to etcd.

@@ -5,7 +5,7 @@ use kontiki_api::kv::KeyValue;
 use kontiki_api::rpc::{RangeRequest, RangeResponse};
 use kontiki_cli::Failure;
 use kontiki_etcd_client::Context;
-use kontiki_etcd_client::keys::behind;
+use kontiki_etcd_client::keys::{KeyRange, behind};
 
 /// Approximate size of a page in bytes.
 const PAGE_BYTES: usize = 2 << 20;
@@ -18,13 +18,20 @@ pub struct Pages<'a> {
     /// The revision at which the keys are read. Zero until the first page has arrived.
     pub revision: i64,
     next: Option<Bytes>,
+    end: Bytes,
     limit: i64,
 }
 
 impl<'a> Pages<'a> {
     /// Begins at the first key, at this revision. Zero means the current one.
     pub fn new(context: &'a Context, revision: i64) -> Pages<'a> {
-        Pages { context, revision, next: Some(Bytes::from_static(b"\0")), limit: 100 }
+        Pages::with_prefix(context, revision, Bytes::new())
+    }
+
+    /// The same for the keys with a prefix.
+    pub fn with_prefix(context: &'a Context, revision: i64, prefix: Bytes) -> Pages<'a> {
+        let KeyRange { key, range_end } = KeyRange::prefix(prefix);
+        Pages { context, revision, next: Some(key), end: range_end, limit: 100 }
     }
 
     /// The next page, or none after the last one.
@@ -34,7 +41,7 @@ impl<'a> Pages<'a> {
         };
         let request = RangeRequest {
             key,
-            range_end: Bytes::from_static(b"\0"),
+            range_end: self.end.clone(),
             limit: self.limit,
             revision: self.revision,
             ..Default::default()
@@ -50,4 +57,11 @@ impl<'a> Pages<'a> {
         self.next = page.kvs.last().filter(|_| page.more).map(|last| behind(&last.key));
         Ok(Some(page.kvs))
     }
+}
+
+/// The current revision of a cluster.
+pub async fn present_revision(cluster: &Context) -> Result<i64, Failure> {
+    let request = RangeRequest { key: "\0".into(), count_only: true, ..Default::default() };
+    let answer = cluster.read(async |from| Ok(from.kv().range(request.clone()).await?.into_inner())).await?;
+    Ok(answer.header.unwrap_or_default().revision)
 }

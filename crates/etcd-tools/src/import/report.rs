@@ -8,7 +8,7 @@ use kontiki_cli::output::json::{Json, Object};
 use super::sum::Sum;
 
 /// The complete report.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Report {
     pub source: String,
     pub source_version: String,
@@ -17,6 +17,8 @@ pub struct Report {
     pub revision: i64,
     /// The revision of the source at the end.
     pub revision_at_end: i64,
+    /// True if the target was a standby during the import, and so has the source's revisions and history.
+    pub is_replica: bool,
     pub keys_written: u64,
     pub keys_there_already: u64,
     pub keys_deleted: u64,
@@ -37,9 +39,10 @@ pub struct Report {
 }
 
 /// Whether authentication is enabled.
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub enum Auth {
     /// Disabled in the source and in the target.
+    #[default]
     Off,
     /// Enabled in both.
     On,
@@ -72,6 +75,9 @@ impl Report {
             "create revisions and versions of keys: every key starts at version 1".to_string(),
             "history: only the current value of each key was copied".to_string(),
         ];
+        if self.is_replica {
+            missing.clear();
+        }
         if self.leases > 0 {
             missing.push("remaining lease times: each lease restarts with its full time to live".to_string());
         }
@@ -81,7 +87,7 @@ impl Report {
                 self.users_without_password.join(", ")
             ));
         }
-        if self.users > 0 {
+        if self.users > 0 && !self.is_replica {
             missing.push(
                 "the no-password option of users who authenticate with certificates: etcd's API does not expose it"
                     .to_string(),
@@ -127,14 +133,17 @@ impl Report {
             self.target,
             gotext::duration(Duration::from_millis(u64::try_from(self.took.as_millis()).unwrap_or(u64::MAX))),
         );
-        text += &format!(
-            "  keys    {} written in {} transactions ({}), {} already present, {} deleted\n",
-            self.keys_written,
-            self.transactions,
-            gotext::size(self.bytes),
-            self.keys_there_already,
-            self.keys_deleted,
-        );
+        text += &match self.is_replica {
+            true => format!("  keys    {} with their revisions and history\n", self.keys_written),
+            false => format!(
+                "  keys    {} written in {} transactions ({}), {} already present, {} deleted\n",
+                self.keys_written,
+                self.transactions,
+                gotext::size(self.bytes),
+                self.keys_there_already,
+                self.keys_deleted,
+            ),
+        };
         text += &format!("  changes {} replicated\n", self.changes_followed);
         text += &format!("  leases  {}\n  roles   {}\n  users   {}\n", self.leases, self.roles, self.users);
         text += &format!("  authentication: {}\n", self.auth.word());
@@ -151,8 +160,11 @@ impl Report {
                 source.keys, source.digest, target.keys, target.digest
             );
         }
-        text += "Not copied:\n";
-        self.missing().iter().for_each(|line| text += &format!("  - {line}\n"));
+        let missing = self.missing();
+        if !missing.is_empty() {
+            text += "Not copied:\n";
+        }
+        missing.iter().for_each(|line| text += &format!("  - {line}\n"));
         text
     }
 

@@ -2,7 +2,6 @@
 
 use kontiki_api::kv::KeyValue;
 use kontiki_cli::Failure;
-use kontiki_etcd_client::Context;
 use sha2::{Digest, Sha256};
 
 use super::pages::Pages;
@@ -15,7 +14,7 @@ pub struct Summing {
 }
 
 /// The sum of a cluster. It is the same for two clusters with the same keys, values and leases.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Sum {
     pub keys: u64,
     pub digest: String,
@@ -40,9 +39,8 @@ impl Summing {
     }
 }
 
-/// The sum of a cluster at a revision. Zero means the current one.
-pub async fn of_cluster(context: &Context, revision: i64) -> Result<Sum, Failure> {
-    let mut pages = Pages::new(context, revision);
+/// The sum of the keys on these pages.
+pub async fn of(mut pages: Pages<'_>) -> Result<Sum, Failure> {
     let mut summing = Summing::default();
     while let Some(page) = pages.next().await? {
         page.iter().for_each(|pair| summing.add(pair));

@@ -3,9 +3,10 @@
 
 use kontiki_cli::Failure;
 use kontiki_cli::output::print_text;
+use kontiki_etcd_client::http::Method;
 
 use super::args::ImportArgs;
-use super::follow::present_revision;
+use super::pages::present_revision;
 use crate::download::download;
 use crate::etcd::spool_file;
 use crate::tenants::upload::Restore;
@@ -32,6 +33,15 @@ pub async fn run(args: &ImportArgs, name: &str) -> Result<(), Failure> {
              {now}"
         ))
         .advising(Some(advice)));
+    }
+    Ok(())
+}
+
+/// For `--prefix`, which fills an empty tenant. It exists already if an import was interrupted.
+pub async fn create_if_missing(args: &ImportArgs, name: &str) -> Result<(), Failure> {
+    let admin = Admin::connect(args.target(&args.to)?).await?;
+    if admin.find(name).await?.is_none() {
+        admin.ask(Method::PUT, &format!("/{name}"), &serde_json::json!({})).await?;
     }
     Ok(())
 }

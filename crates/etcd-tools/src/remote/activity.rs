@@ -1,0 +1,99 @@
+//! Finds out from the metrics of etcd's members whether they have clients. etcd's API does not tell.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use kontiki_api::rpc::Member;
+use kontiki_etcd_client::Context;
+use kontiki_etcd_client::http::Request;
+use kontiki_etcd_recovery::standby::Activity;
+
+/// Writes are paused while a member is asked.
+pub const TIMEOUT: Duration = Duration::from_millis(700);
+
+/// The services through which clients use keys and leases.
+const SERVICES: [&str; 5] =
+    ["etcdserverpb.KV", "etcdserverpb.Watch", "etcdserverpb.Lease", "v3lockpb.Lock", "v3electionpb.Election"];
+
+/// What the metrics of one member show.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Counts {
+    streams: u64,
+    requests: u64,
+}
+
+pub async fn of(context: &Context, members: &[Member], endpoints: &[String]) -> Activity {
+    let ask = async |endpoint: &String| {
+        counts_in(&context.http(endpoint, Request::get("/metrics", TIMEOUT)).await.ok()?.body)
+    };
+    // A member can have several endpoints, and an advertised one can lead to another server.
+    let mut seen: BTreeMap<u64, Counts> = join_all(endpoints.iter().map(ask)).await.into_iter().flatten().collect();
+    seen.retain(|id, _| members.iter().any(|member| member.id == *id));
+    let unseen = members.iter().filter(|member| !seen.contains_key(&member.id));
+    Activity {
+        members: seen.len(),
+        unseen: unseen.flat_map(|member| member.client_urls.first().cloned()).collect(),
+        streams: seen.values().map(|counts| counts.streams).sum(),
+        requests: seen.values().map(|counts| counts.requests).sum(),
+    }
+}
+
+fn label<'l>(labels: &'l str, name: &str) -> Option<&'l str> {
+    labels.split(',').find_map(|pair| pair.strip_prefix(name)?.strip_prefix("=\"")?.strip_suffix('"'))
+}
+
+/// The member's ID and its counts. None if the text lacks either.
+fn counts_in(metrics: &str) -> Option<(u64, Counts)> {
+    let mut id = None;
+    let mut started = None;
+    let mut handled = 0;
+    let mut requests = 0;
+    for line in metrics.lines().filter(|line| line.starts_with("grpc_server_") || line.starts_with("etcd_server_id")) {
+        let Some((name, rest)) = line.split_once('{') else { continue };
+        let Some((labels, value)) = rest.rsplit_once("} ") else { continue };
+        if name == "etcd_server_id" {
+            id = u64::from_str_radix(label(labels, "server_id")?, 16).ok();
+        }
+        if !label(labels, "grpc_service").is_some_and(|service| SERVICES.contains(&service)) {
+            continue;
+        }
+        #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "counters are whole and positive")]
+        let count = value.parse::<f64>().ok()? as u64;
+        let streams = if label(labels, "grpc_type") == Some("unary") { 0 } else { count };
+        match name {
+            "grpc_server_started_total" => *started.get_or_insert(0) += streams,
+            "grpc_server_handled_total" => handled += streams,
+            "grpc_server_msg_received_total" => requests += count,
+            _ => {}
+        }
+    }
+    Some((id?, Counts { streams: u64::saturating_sub(started?, handled), requests }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_streams_and_requests_of_clients_count() {
+        let line = |name: &str, service: &str, kind: &str, value: &str| {
+            format!(
+                "grpc_server_{name}_total{{grpc_service=\"etcdserverpb.{service}\",grpc_type=\"{kind}\"}} {value}\n"
+            )
+        };
+        let id = "etcd_server_id{server_id=\"1f\"} 1\n";
+        let counters = [
+            line("started", "Watch", "bidi_stream", "5"),
+            line("handled", "Watch", "bidi_stream", "3"),
+            line("started", "KV", "unary", "9"),
+            line("started", "Maintenance", "server_stream", "1"),
+            line("msg_received", "KV", "unary", "1.000001e+06"),
+            line("msg_received", "Maintenance", "unary", "7"),
+        ]
+        .concat();
+        assert_eq!(counts_in(&(counters.clone() + id)), Some((31, Counts { streams: 2, requests: 1_000_001 })));
+        assert_eq!(counts_in(&counters), None);
+        assert_eq!(counts_in(id), None, "a server without these counters must not look unused");
+    }
+}

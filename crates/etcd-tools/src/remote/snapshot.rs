@@ -1,0 +1,144 @@
+//! Receives a snapshot of etcd or Kontiki into a temporary file, and reads its history in bounded memory.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kontiki_api::rpc::SnapshotResponse;
+use kontiki_etcd_files::Database;
+use kontiki_etcd_files::schema::{self, Meta};
+use kontiki_etcd_recovery::standby::{CallError, Snapshot, SnapshotContents};
+use kontiki_kv::{KeyValue, Kv, Written};
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::timeout;
+use tonic::Streaming;
+
+use super::link::broken_stream;
+use crate::download::append;
+use crate::etcd::{Error, load, spool_file};
+use crate::unpack::unpack;
+
+/// A snapshot is given up if no part of it arrives for this long.
+const SILENCE_MAX: Duration = Duration::from_secs(60);
+/// The size of the portions in which the history is handed over.
+const PORTION_BYTES: usize = 1 << 20;
+
+enum History {
+    Etcd(Database, Meta),
+    Kontiki(Kv),
+}
+
+pub struct SpooledSnapshot {
+    contents: SnapshotContents,
+    history: Arc<History>,
+    /// The output of the thread that reads the history. Dropping it ends that thread.
+    portions: Option<mpsc::Receiver<Result<Vec<KeyValue>, Error>>>,
+}
+
+fn unusable(error: impl std::fmt::Display) -> CallError {
+    CallError::Rejected(format!("cannot read its snapshot, which is kept in the directory TMPDIR: {error}"))
+}
+
+pub async fn receive(mut parts: Streaming<SnapshotResponse>) -> Result<SpooledSnapshot, CallError> {
+    let dir = std::env::temp_dir();
+    let spool = spool_file(&dir).map_err(unusable)?;
+    loop {
+        let part = timeout(SILENCE_MAX, parts.message()).await;
+        let part = part.map_err(|_| CallError::Unavailable("the transfer of its snapshot has stalled".to_owned()))?;
+        match part.map_err(|status| broken_stream("the transfer of its snapshot", Some(status)))? {
+            Some(part) => append(spool.file(), &part.blob, &dir).map_err(unusable)?,
+            None => break,
+        }
+    }
+    // Unlike the runtime's blocking tasks, a thread does not delay the exit of the command.
+    let (sender, opened) = oneshot::channel();
+    std::thread::spawn(move || drop(sender.send(open(spool.path(), &dir))));
+    opened.await.map_err(unusable)?.map_err(unusable)
+}
+
+fn open(path: &Path, dir: &Path) -> Result<SpooledSnapshot, Error> {
+    let (contents, history) = if Database::is_one(path) {
+        let database = Database::open_snapshot(path, true)?;
+        if !database.has_digest() {
+            return Err(database.damaged("it ends before its integrity hash").into());
+        }
+        let meta = Meta::read(&database)?;
+        let (leases, accounts) = (load::leases(&database)?, load::accounts(&database)?);
+        let contents =
+            SnapshotContents { revision: meta.compacted.max(1), compacted: meta.compacted, leases, accounts };
+        (contents, History::Etcd(database, meta))
+    } else {
+        let (state, _) = unpack(path, dir)?;
+        let reader = state.reader();
+        let (leases, accounts) = (reader.leases()?, reader.accounts());
+        let contents =
+            SnapshotContents { revision: reader.revision(), compacted: reader.compacted(), leases, accounts };
+        (contents, History::Kontiki(state))
+    };
+    Ok(SpooledSnapshot { contents, history: Arc::new(history), portions: None })
+}
+
+/// Why reading the history has ended early.
+enum Stop {
+    Failed(Error),
+    Unwanted,
+}
+
+impl<E: Into<Error>> From<E> for Stop {
+    fn from(error: E) -> Stop {
+        Stop::Failed(error.into())
+    }
+}
+
+/// Sends all versions, and then an empty portion.
+fn read(history: &History, portions: &mpsc::Sender<Result<Vec<KeyValue>, Error>>) -> Result<(), Stop> {
+    let send = |portion| portions.blocking_send(Ok(portion)).map_err(|_| Stop::Unwanted);
+    let mut portion = Vec::new();
+    let mut bytes = 0;
+    let mut add = |Written { kv, deleted, .. }| {
+        bytes += size_of::<KeyValue>() + kv.key.len() + kv.value.len();
+        let deletion = |kv: KeyValue| KeyValue { key: kv.key, mod_revision: kv.mod_revision, ..KeyValue::default() };
+        portion.push(if deleted { deletion(kv) } else { kv });
+        if bytes < PORTION_BYTES {
+            return Ok(());
+        }
+        bytes = 0;
+        send(std::mem::take(&mut portion))
+    };
+    match history {
+        History::Kontiki(state) => state.reader().history(&mut add)?,
+        History::Etcd(database, meta) => {
+            database
+                .rows(schema::KEYS, |key, row| load::version(database, meta, &key, row)?.map_or(Ok(()), &mut add))?;
+        }
+    }
+    if !portion.is_empty() {
+        send(portion)?;
+    }
+    send(Vec::new())
+}
+
+impl Snapshot for SpooledSnapshot {
+    fn contents(&self) -> &SnapshotContents {
+        &self.contents
+    }
+
+    async fn next_versions(&mut self) -> Result<Vec<KeyValue>, CallError> {
+        let portions = self.portions.get_or_insert_with(|| {
+            let (sender, portions) = mpsc::channel(2);
+            let history = Arc::clone(&self.history);
+            std::thread::spawn(move || {
+                if let Err(Stop::Failed(error)) = read(&history, &sender) {
+                    drop(sender.blocking_send(Err(error)));
+                }
+            });
+            portions
+        });
+        // A thread that has died must not look like the end of the history.
+        portions.recv().await.ok_or_else(|| unusable("its history ends unexpectedly"))?.map_err(unusable)
+    }
+
+    fn rewind(&mut self) {
+        self.portions = None;
+    }
+}

@@ -1,0 +1,147 @@
+//! Arguments and flags of `kontiki standby`.
+
+use std::time::Duration;
+
+use clap::builder::NonEmptyStringValueParser;
+use clap::{Args, Subcommand};
+use kontiki_cli::output::Form;
+use kontiki_cli::{Failure, goflags};
+use kontiki_etcd_client::Context;
+use kontiki_etcd_client::settings::{endpoint, tenant};
+
+use crate::two_clusters::{Source, Target};
+
+const EXAMPLES: &str = "\
+Examples:
+  kontiki standby follow --from http://etcd-0:2379 --to http://kontiki-0:2379
+  kontiki standby status --to http://kontiki-0:2379 --wait 2m
+  kontiki standby promote --from http://etcd-0:2379 --to http://kontiki-0:2379 --switch ./switch-clients.sh
+  kontiki standby follow --from http://kontiki-0:2379 --to http://etcd-0:2379 --isolated-etcd
+
+In every command, --from is the source and --to is its standby. List the members themselves, and not a proxy that is
+switched during the cutover.";
+
+/// The command line of `kontiki standby`.
+#[derive(Args, Debug)]
+#[command(after_help = EXAMPLES)]
+pub struct StandbyArgs {
+    #[command(subcommand)]
+    pub(super) command: StandbyCommand,
+}
+
+#[derive(Subcommand, Debug)]
+pub(super) enum StandbyCommand {
+    /// Make an empty cluster or tenant a standby of a source, and keep it up to date until it is promoted
+    Follow(FollowArgs),
+    /// Show the lag and the last comparison. Succeeds only if the standby is up to date and verified
+    Status(StatusArgs),
+    /// Check, fence the source, drain, verify, and let the standby accept writes
+    Promote(PromoteArgs),
+    /// Undo a cutover that has not promoted the standby, so that the source accepts writes again
+    Abort(Sides),
+    /// Give up the way back: stop keeping an etcd up to date
+    Detach(Sides),
+}
+
+#[derive(Args, Debug)]
+pub(super) struct FollowArgs {
+    /// Replicate only the keys with this prefix, and the leases, roles and users that belong to them
+    #[arg(long, value_parser = NonEmptyStringValueParser::new())]
+    pub prefix: Option<String>,
+    /// Confirm that no client can reach the standby. Required if the standby is an etcd, which cannot reject their
+    /// writes
+    #[arg(long)]
+    pub isolated_etcd: bool,
+    /// Pause between two comparisons of all keys. 0 disables the comparisons
+    #[arg(long, default_value = "5m", value_name = "DURATION", value_parser = goflags::duration)]
+    pub compare_interval: Duration,
+    #[command(flatten)]
+    pub sides: Sides,
+}
+
+#[derive(Args, Debug)]
+pub(super) struct StatusArgs {
+    /// Wait up to this long for the standby to be up to date and verified
+    #[arg(long, value_name = "DURATION", value_parser = goflags::duration)]
+    pub wait: Option<Duration>,
+    /// Output format
+    #[arg(short, long, value_enum, default_value = "simple")]
+    pub write_out: Form,
+    #[command(flatten)]
+    pub sides: Sides,
+}
+
+#[derive(Args, Debug)]
+pub(super) struct PromoteArgs {
+    /// Only run the checks, without fencing or promoting
+    #[arg(long)]
+    pub check: bool,
+    /// Shell command that moves the clients to the standby, and closes their connections to the source. It runs while
+    /// writes are paused, and again if the cutover is repeated
+    #[arg(long, value_name = "COMMAND", conflicts_with = "force")]
+    pub switch: Option<String>,
+    /// Shell command that moves the clients back, if the cutover is aborted after --switch has run
+    #[arg(long, value_name = "COMMAND", requires = "switch")]
+    pub switch_back: Option<String>,
+    /// Abort if catching up, draining, switching, or the departure of etcd's clients takes longer than this
+    #[arg(long, default_value = "30s", value_name = "DURATION", value_parser = goflags::duration)]
+    pub timeout: Duration,
+    /// Promote even if clients may still be reading from the source
+    #[arg(long)]
+    pub ignore_clients: bool,
+    /// Promote a standby whose source is gone. Writes that it has not received are lost
+    #[arg(long)]
+    pub force: bool,
+    /// With --force: raise the revision by this amount and compact the history, so that clients who have seen lost
+    /// revisions must read again
+    #[arg(long, default_value_t = 1_000_000_000, value_name = "N", requires = "force")]
+    pub bump_revision: u64,
+    /// With --force: promote even though the copy of a snapshot is unfinished, so that keys are missing or outdated
+    #[arg(long, requires = "force")]
+    pub accept_incomplete: bool,
+    #[command(flatten)]
+    pub sides: Sides,
+}
+
+#[derive(Args, Debug)]
+#[command(next_help_heading = "Connections")]
+pub(super) struct Sides {
+    /// Client endpoints of the source's members, separated by commas
+    #[arg(long, env = "KONTIKI_FROM", value_delimiter = ',', value_name = "ENDPOINTS", value_parser = endpoint)]
+    pub from: Vec<String>,
+    /// The source is this tenant of its cluster
+    #[arg(long, value_name = "NAME", value_parser = tenant)]
+    from_tenant: Option<String>,
+    #[command(flatten)]
+    source: Source,
+    /// Client endpoints of the standby's members, separated by commas. Without --to-user, the login is that of the
+    /// source
+    #[arg(long, visible_alias = "endpoints", env = "KONTIKI_TO", default_value = "127.0.0.1:2379", value_delimiter = ',',
+        value_name = "ENDPOINTS", value_parser = endpoint)]
+    to: Vec<String>,
+    /// The standby is this tenant of its cluster
+    #[arg(long, visible_alias = "to-tenant", value_name = "NAME", value_parser = tenant)]
+    tenant: Option<String>,
+    #[command(flatten)]
+    target: Target,
+    /// Timeout for each request, after which another member is tried
+    #[arg(long, default_value = "10s", value_name = "DURATION", value_parser = goflags::duration)]
+    command_timeout: Duration,
+}
+
+impl Sides {
+    pub fn source(&self) -> Result<Context, Failure> {
+        if self.from.is_empty() {
+            return Err(Failure::arguments("this command needs the source's endpoints: set --from or KONTIKI_FROM"));
+        }
+        let mut settings = self.source.settings(&self.from, self.command_timeout);
+        settings.tenant.clone_from(&self.from_tenant);
+        Context::new(settings)
+    }
+
+    pub fn standby(&self) -> Result<Context, Failure> {
+        let mut settings = self.target.standby_settings(&self.source, &self.to, self.command_timeout);
+        settings.tenant.clone_from(&self.tenant);
+        Context::new(settings)
+    }
+}
