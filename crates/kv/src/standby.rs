@@ -66,6 +66,8 @@ pub struct Status {
     pub record: Option<Record>,
     /// The member's time, in milliseconds since 1970.
     pub now_ms: u64,
+    /// The bytes that the store can still take before it reaches its quota.
+    pub room_bytes: u64,
     /// The size of the largest request that the member accepts.
     pub request_bytes_max: u64,
 }

@@ -80,6 +80,8 @@ pub struct Summary {
     pub comparison: Option<(i64, bool)>,
     /// True if the last report names a problem.
     pub has_trouble: bool,
+    /// For how long the reports have named one.
+    pub trouble_age: Option<Duration>,
 }
 
 impl Summary {
@@ -96,6 +98,7 @@ impl Summary {
             report_age: age(report.at_ms),
             comparison: report.comparison.as_ref().map(|it| (it.revision, it.difference.is_none())),
             has_trouble: report.trouble.is_some(),
+            trouble_age: report.trouble.as_ref().and(age(report.trouble_since_ms)),
         }
     }
 
@@ -139,8 +142,10 @@ impl Summary {
             }
             // A large copy may take long, as long as it makes progress.
             Phase::Copying { .. } if !self.has_trouble => within_limit(self.report_age),
-            _ if self.has_trouble && self.lag.is_none() => at_once.because("the follower reports an error"),
-            _ if self.has_trouble => within_limit(self.lag).because("the follower reports an error"),
+            // Revisions may be flowing while leases or users are not.
+            _ if self.has_trouble => {
+                within_limit(self.lag.max(self.trouble_age)).because("the follower reports an error")
+            }
             _ => within_limit(self.lag).because("the standby cannot keep up with its source"),
         })
     }
@@ -160,5 +165,28 @@ impl std::fmt::Display for Summary {
             Some((revision, true)) => write!(f, ", and both sides were equal at revision {revision}"),
             Some((revision, false)) => write!(f, ", and the two sides differ at revision {revision}"),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lasting_trouble_counts_like_a_lag() {
+        let hour = Some(Duration::from_secs(3_600));
+        let lagging = Summary {
+            role: Role::Standby,
+            phase: Phase::Following,
+            lag_revisions: 0,
+            lag: hour,
+            report_age: Some(Duration::ZERO),
+            comparison: None,
+            has_trouble: true,
+            trouble_age: Some(Duration::ZERO),
+        };
+        let troubled = Summary { lag: Some(Duration::ZERO), trouble_age: hour, ..lagging };
+        assert_eq!(troubled.duty(), lagging.duty());
+        assert_ne!(troubled.duty(), Summary { trouble_age: Some(Duration::ZERO), ..troubled }.duty());
     }
 }

@@ -217,10 +217,15 @@ impl Store {
     }
 
     fn exceeds_quota(&self, cost: u64) -> bool {
+        cost >= self.room_bytes()
+    }
+
+    /// How far the store is below its quota.
+    fn room_bytes(&self) -> u64 {
         // The size after the engine's last turn: the state itself may be locked while commands are applied.
-        let size = self.0.link.counters.state_bytes.load(Relaxed).saturating_add(cost);
-        let quota = self.0.quota.load(Relaxed);
-        quota > 0 && i64::try_from(size).unwrap_or(i64::MAX) >= quota
+        let size = self.0.link.counters.state_bytes.load(Relaxed);
+        let quota = u64::try_from(self.0.quota.load(Relaxed)).ok().filter(|quota| *quota > 0);
+        quota.map_or(u64::MAX, |quota| quota.saturating_sub(size))
     }
 
     /// Waits until this member's state contains everything that was committed before the call (ReadIndex in the Raft

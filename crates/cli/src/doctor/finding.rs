@@ -30,6 +30,7 @@ pub const KINDS: &[(&str, Severity)] = &[
     ("clusters-differ", Critical),
     ("two-histories", Critical),
     ("alarm-corrupt", Critical),
+    ("cutover-fence", Critical),
     ("alarm-nospace", Critical),
     ("member-error", Critical),
     ("member-down", Critical),
@@ -79,6 +80,7 @@ pub const KINDS: &[(&str, Severity)] = &[
     ("versions-differ", Notice),
     ("even-voters", Notice),
     ("learner", Notice),
+    ("standby", Notice),
     ("leaders-differ", Notice),
     ("cluster-note", Notice),
 ];

@@ -29,8 +29,8 @@ pub struct Record {
     pub cutovers: Vec<u64>,
     /// Identifies the version of the source's users and roles that was copied last.
     pub accounts_mark: Option<u64>,
-    /// False until the initial copy has finished.
-    pub has_been_complete: bool,
+    /// The revision at which the last copy ended, or zero.
+    pub copied_revision: i64,
     /// The follower's last report.
     pub report: Report,
 }
@@ -51,6 +51,8 @@ pub struct Peer {
     pub cluster_id: u64,
     /// Its addresses. They are only displayed.
     pub endpoints: String,
+    /// True if `kontiki import` has created the record. Only then may an import promote the standby without a fence.
+    pub is_import: bool,
 }
 
 /// The state of a replication.
@@ -97,6 +99,8 @@ pub struct Report {
     pub comparison: Option<Comparison>,
     /// What holds up the follower.
     pub trouble: Option<String>,
+    /// Since when all reports have had a trouble.
+    pub trouble_since_ms: u64,
 }
 
 /// The result of comparing both stores at one revision.
@@ -117,6 +121,13 @@ impl Record {
     #[must_use]
     pub fn is_standby(&self) -> bool {
         self.role == Role::Standby && !self.is_promoted()
+    }
+
+    /// The comparison that has found a difference. Until the record is created again, the standby accepts no further data,
+    /// because it may hold the last copy of writes that its source has lost.
+    #[must_use]
+    pub fn difference(&self) -> Option<&Comparison> {
+        self.report.comparison.as_ref().filter(|comparison| comparison.difference.is_some())
     }
 
     /// True if the standby has taken over.

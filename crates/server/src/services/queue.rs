@@ -82,7 +82,10 @@ impl QueueEntry {
             let (found, revision) =
                 self.server.store.reader().range(&before).map_err(|failure| self.server.read_failed(failure))?;
             let Some(neighbour) = found.kvs.into_iter().next() else { return Ok(()) };
-            gone(&self.server, neighbour.key, revision).await;
+            tokio::select! {
+                () = gone(&self.server, neighbour.key, revision) => {}
+                error = self.server.store.until_replaced() => return Err(errors::store(error)),
+            }
         }
     }
 

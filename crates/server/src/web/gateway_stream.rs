@@ -66,6 +66,7 @@ async fn run(
         result = within(terms.timeout, work) => result,
         status = server.leaderless(), if terms.needs_leader => Err(status),
         status = server.stopped() => Err(status),
+        error = server.store.until_replaced(), if info.method.shows_data() => Err(crate::errors::store(error)),
         () = lines.closed() => Err(Status::cancelled("context canceled")),
     };
     begun.finish(result.as_ref().map_or_else(Status::code, |()| Code::Ok), None);

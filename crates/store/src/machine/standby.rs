@@ -36,7 +36,8 @@ impl StoreMachine {
         if outcome.revision > self.published {
             match record.map(|record| record.phase) {
                 // A copy has no events. Watches read them from the history, or find that it has been compacted.
-                Some(Phase::Copying { .. }) => hub.jump(outcome.revision),
+                // A forced promotion compacts it, so that no watch goes on from a revision that has been lost.
+                Some(Phase::Copying { .. } | Phase::Promoted { forced: true, .. }) => hub.jump(outcome.revision),
                 _ => hub.publish(outcome.revision, Vec::new()),
             }
             self.published = outcome.revision;

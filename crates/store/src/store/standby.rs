@@ -95,6 +95,7 @@ impl Store {
                 compacted: reader.compacted(),
                 is_empty: reader.is_empty()?,
                 now_ms: self.0.environment.clock.time_of_day_ms(),
+                room_bytes: if self.0.link.counters.low_space.load(Relaxed) { 0 } else { self.room_bytes() },
                 request_bytes_max: (self.0.request_bytes_max + SPARE_BYTES) as u64,
             })),
             StandbyRequest::Page { range, revision, keys_only } => {

@@ -159,7 +159,8 @@ impl Applying<'_> {
 
     /// The phase, if the source's data may be written to this store.
     fn phase_of_standby(&self) -> Result<Phase, Refusal> {
-        let record = self.state.standby.as_ref().filter(|record| record.is_standby()).ok_or(Refusal::Superseded)?;
+        let accepts_data = |record: &&Arc<Record>| record.is_standby() && record.difference().is_none();
+        let record = self.state.standby.as_ref().filter(accepts_data).ok_or(Refusal::Superseded)?;
         if self.state.alarms.iter().any(|(alarm, _)| *alarm == Alarm::Corrupt) {
             return Err(Refusal::Corrupt);
         }
@@ -204,8 +205,9 @@ impl Applying<'_> {
         if report.trouble.iter().chain(difference).any(|text| text.len() > TEXT_BYTES_MAX) {
             return Err(Refusal::Malformed.into());
         }
-        let record = Record { report: report.clone(), ..self.record()? };
-        self.write_record(Some(record));
+        let record = self.record()?;
+        let comparison = record.difference().or(report.comparison.as_ref()).cloned();
+        self.write_record(Some(Record { report: Report { comparison, ..report.clone() }, ..record }));
         Ok(())
     }
 }

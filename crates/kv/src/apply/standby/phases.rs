@@ -59,7 +59,7 @@ impl Applying<'_> {
             epoch,
             cutovers: Vec::new(),
             accounts_mark: None,
-            has_been_complete: phase == Phase::Following,
+            copied_revision: 0,
             report: Report::default(),
         }));
         Ok(())
@@ -93,7 +93,7 @@ impl Applying<'_> {
             Phase::Copying { floor } if floor <= self.state.revision => self.hide_holes(floor),
             _ => return Err(Refusal::Superseded.into()),
         }
-        let record = Record { phase: Phase::Following, has_been_complete: true, ..self.record()? };
+        let record = Record { phase: Phase::Following, copied_revision: self.state.revision, ..self.record()? };
         self.write_record(Some(record));
         Ok(())
     }
@@ -107,7 +107,7 @@ impl Applying<'_> {
 
     pub(super) fn begin_cutover(&mut self, epoch: u64) -> Result<(), Stop> {
         let mut record = self.record()?;
-        if record.phase != Phase::Following || epoch == 0 {
+        if record.phase != Phase::Following || record.difference().is_some() || epoch == 0 {
             return Err(Refusal::Superseded.into());
         }
         if record.cutovers.len() == CUTOVERS_MAX {

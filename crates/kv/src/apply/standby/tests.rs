@@ -3,14 +3,16 @@
 use bytes::Bytes;
 
 use crate::apply::auth::Proposer;
-use crate::request::standby::{Action, Fence, Peer, Phase, Refusal, Replay, Revision, Role, StandbyCommand};
+use crate::request::standby::{
+    Action, Comparison, Fence, Peer, Phase, Refusal, Replay, Report, Revision, Role, StandbyCommand,
+};
 use crate::request::{Alarm, Command, KeyRange, KeyValue, PutRequest, RangeRequest};
 use crate::{Kv, Options};
 
 struct Standby(Kv);
 
 fn begin(revision: i64) -> Action {
-    let peer = Peer { cluster_id: 7, endpoints: String::new() };
+    let peer = Peer { cluster_id: 7, endpoints: String::new(), is_import: false };
     Action::Begin { role: Role::Standby, peer, prefix: Bytes::new(), revision, next_epoch: 1 }
 }
 
@@ -164,4 +166,21 @@ fn a_command_in_parts_is_applied_only_if_all_parts_have_arrived() {
     assert_eq!((results.last(), standby.0.revision()), (Some(&Err(Refusal::Superseded)), 1));
     Action::staging(&encoded, 7).for_each(|action| standby.apply(action).unwrap());
     assert_eq!(standby.keys_at(0).unwrap(), changes);
+}
+
+#[test]
+fn a_standby_that_differs_keeps_its_data_until_it_is_set_up_again() {
+    let mut standby = Standby::following();
+    for difference in [Some("a key is missing".to_owned()), None] {
+        let comparison = Some(Comparison { revision: 1, at_ms: 0, keys: 0, difference });
+        standby.apply(Action::Report(Report { comparison, ..Report::default() })).unwrap();
+    }
+    let change = replay(1, &[put("a", 2, 2, 1)]);
+    for action in
+        [change.clone(), Action::BeginCopy { floor: 5, next_epoch: 2 }, Action::BeginCutover { next_epoch: 2 }]
+    {
+        assert_eq!(standby.apply(action), Err(Refusal::Superseded));
+    }
+    standby.apply(begin(1)).unwrap();
+    standby.apply(change).unwrap();
 }
