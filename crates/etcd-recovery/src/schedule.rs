@@ -39,6 +39,7 @@ struct Role {
     has_caught_up: bool,
     lineage: Option<u64>,
     writes_to: Option<(RepositoryName, Timeline)>,
+    copied_revision: i64,
 }
 
 impl Subject for Member<'_> {
@@ -49,7 +50,7 @@ impl Subject for Member<'_> {
     fn role(&self) -> Role {
         let has_caught_up = *self.shared.store.caught_up().borrow();
         let writes_to = self.shared.current().map(|chosen| (chosen.repository.name, chosen.timeline));
-        Role { has_caught_up, lineage: self.shared.lineage(), writes_to }
+        Role { has_caught_up, lineage: self.shared.lineage(), writes_to, copied_revision: self.copied_revision() }
     }
 
     fn survey(&self) -> Result<Survey<Self::Backup>, BackupError> {
@@ -68,6 +69,9 @@ impl Subject for Member<'_> {
             name.timeline == Some(chosen.timeline) && (repository.name.branch.is_none() || !repository.is_former(name))
         };
         let Some(last) = repository.newest_whole(&self.list(repository)?, counts) else { return Ok(Survey::NoBackup) };
+        if last.name.revision < self.copied_revision() {
+            return Ok(Survey::NoBackup);
+        }
         // If the clock was set back, the last backup is in the future. The next one must not wait for that time.
         let age = Duration::from_millis(last.name.time.abs_diff(self.shared.host.time_of_day_ms()));
         Ok(Survey::Newest { backup: (chosen, last), age })
@@ -155,6 +159,11 @@ impl Subject for Member<'_> {
 }
 
 impl Member<'_> {
+    /// A standby has no change log, so it needs a backup as soon as it has copied a snapshot of its source.
+    fn copied_revision(&self) -> i64 {
+        self.shared.store.reader().standby().map_or(0, |record| record.copied_revision)
+    }
+
     /// Looks at the backups that another member makes.
     fn watch(&self) -> Result<(), BackupError> {
         let shared = self.shared;

@@ -13,6 +13,7 @@ use kontiki_etcd_client::Context;
 use kontiki_etcd_client::settings::Settings;
 use kontiki_etcd_files::{Database, Error as FileError};
 use kontiki_kv::Kv;
+use kontiki_kv::standby::Phase;
 use kontiki_store::{SnapshotOrigin, offline_snapshot};
 use kontiki_world::data_dir::directory_of;
 
@@ -81,6 +82,12 @@ fn export(ExportArgs { file: path, data_dir, snapshot, settings }: ExportArgs) -
         Ok(unpack(plain, dir)?)
     })?;
     drop(received);
+    // Unlike a snapshot of ours, the export would not remember this.
+    if state.reader().standby().is_some_and(|record| matches!(record.phase, Phase::Copying { .. })) {
+        return Err(Failure::error(
+            "the data is that of a standby that is still copying its source: export it once the copy is complete",
+        ));
+    }
     // For the other sources, this was said when they were read.
     if is_of_file && kontiki_store::tenants::has_tenants(&state.opaque()) {
         crate::download::warn_of_missing_tenants();

@@ -51,10 +51,11 @@ async fn attach_kontiki<R: Remote>(pair: &Pair<R>, prefix: &Bytes) -> Result<Att
                 let follows = if record.prefix.is_empty() { "all keys".to_owned() } else { shown(&record.prefix) };
                 return Err(StandbyError::OtherPrefix(follows));
             }
-            if is_same_peer {
-                return Ok(Attached::Yes);
+            match is_same_peer {
+                true if record.difference().is_none() => return Ok(Attached::Yes),
+                true => check_again(pair, record, target.revision).await?,
+                false => check_new_source(pair, record, &target).await?,
             }
-            check_new_source(pair, record, &target).await?;
         }
         Some(record) if is_same_peer && record.role == Role::SourceOfEtcd && !record.is_promoted() => {
             return Ok(Attached::Reversed);
@@ -74,6 +75,17 @@ async fn attach_kontiki<R: Remote>(pair: &Pair<R>, prefix: &Bytes) -> Result<Att
         }
     }
     begin(pair, &target, head, prefix).await
+}
+
+/// A recorded difference stands until both sides are found equal, for example because an etcd has been seeded again.
+async fn check_again<R: Remote>(pair: &Pair<R>, record: &Record, revision: i64) -> Result<(), StandbyError> {
+    if record.phase != Phase::Following {
+        return StandbyError::check_record(record);
+    }
+    match check_equal(pair, &record.prefix, revision).await {
+        Err(StandbyError::HistoryGone(_)) => StandbyError::check_record(record),
+        result => result,
+    }
 }
 
 /// A standby may change to a source with the same history, such as another standby that has been promoted.
@@ -97,6 +109,10 @@ async fn attach_etcd<R: Remote>(pair: &Pair<R>) -> Result<Attached, StandbyError
     if let Some(record) = &source.record {
         if record.role == Role::SourceOfEtcd && record.peer.cluster_id == etcd.cluster_id {
             let is_fenced = !fence::raised(&pair.source).await.map_err(StandbyError::at_source)?.is_empty();
+            if record.phase == Phase::Following && record.difference().is_some() {
+                check_again(pair, record, etcd.revision).await?;
+                return begin(pair, &source, etcd, &Bytes::new()).await;
+            }
             if !record.is_promoted() || is_fenced {
                 return Ok(Attached::Yes);
             }
@@ -135,7 +151,7 @@ async fn begin<R: Remote>(
     let endpoints = remote.endpoints().chars().take(TEXT_BYTES_MAX / 4).collect();
     let action = Action::Begin {
         role: pair.role,
-        peer: Peer { cluster_id: peer.cluster_id, endpoints },
+        peer: Peer { cluster_id: peer.cluster_id, endpoints, is_import: pair.is_import },
         prefix: prefix.clone(),
         revision: keeper.revision,
         next_epoch: pair.new_epoch(),

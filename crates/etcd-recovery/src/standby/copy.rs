@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki_kv::KeyValue;
-use kontiki_kv::standby::{Action, Replay, Revision};
+use kontiki_kv::standby::{Action, Phase, Replay, Revision};
 use sha2::{Digest, Sha256};
 
 use super::changes::bytes_of;
@@ -26,6 +26,7 @@ pub(super) async fn copy<R: Remote>(pair: &Pair<R>, progress: &Progress) -> Resu
     let State { record, revision } = pair.state().await?;
     let prefix = &record.prefix;
     let head = pair.source_revision_from(revision).await?;
+    check_room(pair, progress, progress.lacking_room.get()).await?;
     // The mark must not be newer than the users and roles that it stands for.
     let mark = mirror::accounts_mark(pair).await?;
     pair.say(format!("copying a snapshot of the source, which is at revision {head}"));
@@ -39,6 +40,11 @@ pub(super) async fn copy<R: Remote>(pair: &Pair<R>, progress: &Progress) -> Resu
     } else {
         Vec::new()
     };
+    if record.phase == Phase::Following {
+        // A copy that cannot finish would replace a usable state with an unusable one.
+        let bytes = bytes_after(&mut snapshot, prefix, revision).await.map_err(StandbyError::at_source)?;
+        check_room(pair, progress, bytes).await?;
+    }
     // A new epoch keeps out any other follower, whose snapshot may have different holes.
     let epoch = pair.new_epoch();
     pair.apply(record.epoch, Action::BeginCopy { floor, next_epoch: epoch }).await?;
@@ -76,6 +82,27 @@ pub(super) async fn copy<R: Remote>(pair: &Pair<R>, progress: &Progress) -> Resu
     pair.apply(epoch, Action::FinishCopy).await?;
     pair.say(format!("the copy is complete at revision {last}"));
     Ok(())
+}
+
+/// Remembers a lack of room, so that no further snapshot is downloaded until it has been fixed.
+async fn check_room<R: Remote>(pair: &Pair<R>, progress: &Progress, bytes: u64) -> Result<(), StandbyError> {
+    let room = pair.status().await?.room_bytes;
+    progress.lacking_room.set(if room < bytes { bytes } else { 0 });
+    if room < bytes { Err(StandbyError::NoRoom(bytes - room)) } else { Ok(()) }
+}
+
+/// An estimate of the space that the versions after a revision take.
+async fn bytes_after(snapshot: &mut impl Snapshot, prefix: &[u8], revision: i64) -> Result<u64, CallError> {
+    let mut bytes = 0;
+    loop {
+        let versions = snapshot.next_versions().await?;
+        if versions.is_empty() {
+            snapshot.rewind();
+            return Ok(bytes);
+        }
+        let new = versions.iter().filter(|it| it.mod_revision > revision && it.key.starts_with(prefix));
+        bytes += new.map(|it| (size_of::<KeyValue>() + it.key.len() + it.value.len()) as u64).sum::<u64>();
+    }
 }
 
 /// Sends revisions in batches.

@@ -1,6 +1,6 @@
 //! Why following or a cutover has failed.
 
-use kontiki_kv::standby::Refusal;
+use kontiki_kv::standby::{Record, Refusal};
 
 use super::remote::CallError;
 
@@ -98,6 +98,18 @@ pub enum StandbyError {
          Wait until that lease has ended, or seed etcd again with `kontiki export`"
     )]
     EtcdLeaseTooShort(i64),
+    #[error(
+        "the source is fenced, so it no longer receives writes. If another standby has been promoted, follow that one. \
+         Otherwise, run `kontiki standby abort`"
+    )]
+    SourceIsFenced,
+    #[error(
+        "no permission within the prefix is left in the source, so a cutover seems to have fenced it. The standby keeps \
+         its users and roles. Unless another standby has been promoted, run `kontiki standby abort`, or grant them again"
+    )]
+    PrefixIsFenced,
+    #[error("the standby needs room for {0} more bytes to resynchronize: raise its quota, or free disk space")]
+    NoRoom(u64),
     #[error("the standby is still copying a snapshot: wait until `kontiki standby status` shows that it is following")]
     Copying,
     #[error(
@@ -138,9 +150,28 @@ impl StandbyError {
     pub fn may_pass(&self) -> bool {
         match self {
             StandbyError::Call(..) | StandbyError::EtcdRejects(..) | StandbyError::EtcdLeasesExpired => true,
+            StandbyError::SourceIsFenced | StandbyError::PrefixIsFenced | StandbyError::NoRoom(_) => true,
             StandbyError::Refused(refusal) => *refusal != Refusal::Malformed,
             _ => false,
         }
+    }
+
+    /// The revision and the description of a difference between the two sides.
+    pub(super) fn difference(&self) -> Option<(i64, String)> {
+        match self {
+            StandbyError::Diverged { revision, difference } => Some((*revision, difference.clone())),
+            StandbyError::SourceBehind { source_revision, standby } => {
+                Some((*standby, format!("the source was only at revision {source_revision}")))
+            }
+            _ => None,
+        }
+    }
+
+    /// Fails if the record has a difference.
+    pub(super) fn check_record(record: &Record) -> Result<(), StandbyError> {
+        let Some(comparison) = record.difference() else { return Ok(()) };
+        let difference = comparison.difference.as_deref().unwrap_or_default().replace(char::is_control, " ");
+        Err(StandbyError::Diverged { revision: comparison.revision, difference })
     }
 
     pub(super) fn is_compacted(&self) -> bool {

@@ -9,9 +9,10 @@ use kontiki_kv::standby::{Fence, Record};
 use kontiki_kv::{Alarm, AuthCommand, Command, ROOT};
 
 use super::error::StandbyError;
-use super::mirror;
 use super::pair::Pair;
+use super::reads::accounts_of;
 use super::remote::{Activity, CallError, Remote};
+use super::scope;
 
 /// An etcd without streams has no clients if it receives no request for this long.
 const QUIET: Duration = Duration::from_millis(50);
@@ -39,7 +40,7 @@ pub(super) async fn check_no_other<R: Remote>(pair: &Pair<R>, record: &Record) -
 /// Stops the writes to the source. Can be repeated.
 pub(super) async fn raise<R: Remote>(pair: &Pair<R>, record: &Record) -> Result<(), StandbyError> {
     if !record.prefix.is_empty() {
-        return change_permissions(pair, false).await;
+        return change_permissions(pair, &record.prefix, false).await;
     }
     set(&pair.source, Fence::of(record.epoch), true).await.map_err(StandbyError::at_source)?;
     // Of two standbys that raise their fences at the same time, at least one sees the other's.
@@ -51,7 +52,7 @@ pub(super) async fn raise<R: Remote>(pair: &Pair<R>, record: &Record) -> Result<
 /// Each cutover has its own fence, so a request of this call that arrives late cannot lift that of a later one.
 pub(super) async fn lift<R: Remote>(pair: &Pair<R>, record: &Record) -> Result<(), StandbyError> {
     if !record.prefix.is_empty() {
-        return change_permissions(pair, true).await;
+        return change_permissions(pair, &record.prefix, true).await;
     }
     for fence in raised(&pair.source).await.map_err(StandbyError::at_source)? {
         if is_own(fence, record) {
@@ -62,9 +63,10 @@ pub(super) async fn lift<R: Remote>(pair: &Pair<R>, record: &Record) -> Result<(
 }
 
 /// The standby's copy of the roles says what to revoke and to grant again. It does not change during a cutover.
-async fn change_permissions<R: Remote>(pair: &Pair<R>, grant: bool) -> Result<(), StandbyError> {
-    let accounts = mirror::accounts_of(&pair.standby).await.map_err(StandbyError::at_standby)?;
-    for (role, permissions) in accounts.roles.into_iter().filter(|(role, _)| role != ROOT) {
+async fn change_permissions<R: Remote>(pair: &Pair<R>, prefix: &[u8], grant: bool) -> Result<(), StandbyError> {
+    let accounts = accounts_of(&pair.standby).await.map_err(StandbyError::at_standby)?;
+    // After a promotion, the customer may have added permissions that belong to somebody else in the source.
+    for (role, permissions) in scope::accounts_of(prefix, accounts).roles.into_iter().filter(|(role, _)| role != ROOT) {
         for permission in permissions {
             let role = role.clone();
             let change = match grant {
@@ -80,14 +82,22 @@ async fn change_permissions<R: Remote>(pair: &Pair<R>, grant: bool) -> Result<()
     Ok(())
 }
 
+/// True if the source grants a permission within the prefix.
+pub(super) async fn is_prefix_open<R: Remote>(pair: &Pair<R>, prefix: &[u8]) -> Result<bool, StandbyError> {
+    let accounts = pair.source.listed_accounts().await.map_err(StandbyError::at_source)?;
+    Ok(scope::has_permissions(&scope::accounts_of(prefix, accounts)))
+}
+
 /// Describes the clients of an etcd, if it has any. The caller must make no other request to it meanwhile.
 pub(super) async fn clients<R: Remote>(pair: &Pair<R>, etcd: &R) -> Option<String> {
     let earlier = etcd.activity().await;
-    if earlier.members == 0 || earlier.streams > 0 {
-        return clients_between(&earlier, &earlier);
+    let mut later = earlier.clone();
+    if earlier.members > 0 && earlier.streams == 0 && earlier.stalled.is_empty() {
+        pair.sleep(QUIET).await;
+        later = etcd.activity().await;
     }
-    pair.sleep(QUIET).await;
-    clients_between(&earlier, &etcd.activity().await)
+    let unknown = (!later.stalled.is_empty()).then(|| format!("{} does not respond", later.stalled.join(", ")));
+    clients_between(&earlier, &later).or(unknown)
 }
 
 pub(super) fn clients_between(earlier: &Activity, later: &Activity) -> Option<String> {

@@ -11,10 +11,12 @@ use super::changes::Changes;
 use super::compare::{Pace, compare};
 use super::copy::copy;
 use super::error::StandbyError;
-use super::mirror::{self, Ask};
+use super::guard::guard_former_source;
+use super::mirror;
 use super::pair::Pair;
+use super::reads::Ask;
 use super::remote::Remote;
-use super::reports::{Progress, REPORT_EVERY, Task};
+use super::reports::{Progress, REPORT_EVERY, SILENCE_MS, Task, record_difference};
 use super::{etcd, fence};
 
 /// How often a follower looks whether a cutover has begun.
@@ -25,11 +27,10 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 const COPY_RETRY_PAUSE: Duration = Duration::from_secs(10);
 /// How long the first attempt to set up the standby is repeated, for members that are still starting.
 const FIRST_PATIENCE: Duration = Duration::from_secs(5);
+/// How long a follower that ends tries to record a difference.
+const LAST_PATIENCE: Duration = Duration::from_secs(30);
 /// A task that polls the source pauses for at least this many times as long as its last round took.
 const PAUSE_PER_WORK: u32 = 9;
-/// How often a replaced etcd is checked for clients, and after how many checks without a response it counts as stopped.
-const GUARD_EVERY: Duration = Duration::from_secs(2);
-const GUARD_SILENCES_MAX: u32 = 5;
 
 /// The flags of a follower.
 #[derive(Clone, Debug)]
@@ -118,10 +119,34 @@ impl<R: Remote> Follower<'_, R> {
     async fn look(&self, peer: u64) -> Result<Option<(Record, bool)>, StandbyError> {
         let status = self.pair.status().await?;
         let record = status.record.filter(|record| record.role == self.pair.role && record.peer.cluster_id == peer);
-        Ok(record.map(|record| {
-            let has_rival = self.progress.has_rival(&record, status.now_ms);
-            (record, has_rival)
-        }))
+        let Some(record) = record else { return Ok(None) };
+        let has_rival = self.has_rival(&record, status.now_ms).await;
+        Ok(Some((record, has_rival)))
+    }
+
+    /// True if another follower is at work, unless that one has lost the source and this one has not.
+    async fn has_rival(&self, record: &Record, now_ms: u64) -> bool {
+        if !self.progress.has_rival(record, now_ms) {
+            return false;
+        }
+        let report = &record.report;
+        let is_blind = report.trouble.is_some() && now_ms.abs_diff(report.source_seen_ms) > 2 * SILENCE_MS;
+        !(is_blind && self.pair.within(REPORT_EVERY, self.sample(true)).await.is_some_and(|sample| sample.is_ok()))
+    }
+
+    /// Reads the source's revision. That of a fenced source says nothing about the lag, because its clients have left.
+    async fn sample(&self, looks_for_fence: bool) -> Result<i64, StandbyError> {
+        let pair = self.pair;
+        let at = pair.clock.now();
+        if looks_for_fence
+            && !fence::raised(&pair.source).await.map_err(StandbyError::at_source)?.is_empty()
+            && matches!(pair.record().await?.phase, Phase::Copying { .. } | Phase::Following)
+        {
+            return Err(StandbyError::SourceIsFenced);
+        }
+        let revision = pair.source_head().await?.revision;
+        self.progress.sampled(at, revision);
+        Ok(revision)
     }
 
     async fn work(&self, peer: u64) -> Result<Ending, StandbyError> {
@@ -141,11 +166,15 @@ impl<R: Remote> Follower<'_, R> {
                 }
             };
             let result = match record.phase {
-                Phase::Promoted { forced, .. } => return Ok(self.guard_former_source(&record, forced).await),
+                Phase::Promoted { .. } => {
+                    let is_current = guard_former_source(pair, &self.progress, &record).await;
+                    return Ok(if is_current { Ending::Promoted } else { Ending::Replaced });
+                }
                 Phase::Fencing | Phase::Drained | Phase::Aborting => {
                     announce("a cutover is in progress; waiting for its result");
                     Ok(())
                 }
+                _ if record.difference().is_some() => StandbyError::check_record(&record),
                 _ if has_rival => {
                     announce("another follower is running; waiting to take over from it");
                     Ok(())
@@ -201,7 +230,8 @@ impl<R: Remote> Follower<'_, R> {
         loop {
             self.pair.sleep(LOOK_EVERY).await;
             match self.look(record.peer.cluster_id).await {
-                Ok(Some((now, false))) if now.epoch == record.epoch && now.phase == record.phase => {}
+                Ok(Some((now, false)))
+                    if (now.epoch, now.phase, now.difference()) == (record.epoch, record.phase, None) => {}
                 Ok(_) => return,
                 Err(_) => {} // the other tasks report it
             }
@@ -247,7 +277,7 @@ impl<R: Remote> Follower<'_, R> {
             let compared: Result<(i64, u64), StandbyError> = compared.await;
             let pause = match &compared {
                 Ok((revision, keys)) => {
-                    self.progress.compared(pair.clock.now(), *revision, *keys, None);
+                    self.progress.compared(pair.clock.now(), *revision, *keys);
                     interval
                 }
                 Err(error) if !error.may_pass() => return error.clone(),
@@ -307,12 +337,15 @@ impl<R: Remote> Follower<'_, R> {
         let is_working = std::cell::Cell::new(true);
         // Sampling has a loop of its own, so that a source that hangs does not silence the reports.
         let sample = async {
+            let mut last = None;
+            let mut may_be_fenced = true;
             loop {
-                let at = pair.clock.now();
                 if is_working.get() {
-                    let head = pair.source_head().await;
-                    head.iter().for_each(|head| self.progress.sampled(at, head.revision));
-                    self.note(Task::Source, &head);
+                    // Listing the alarms is a write to etcd's log, and a source whose revision grows has no fence.
+                    let sample = self.sample(may_be_fenced).await;
+                    self.note(Task::Source, &sample);
+                    may_be_fenced = sample.is_err() || sample.as_ref().ok() == last.as_ref();
+                    last = sample.ok();
                 }
                 pair.sleep(REPORT_EVERY / 2).await;
             }
@@ -335,9 +368,9 @@ impl<R: Remote> Follower<'_, R> {
             record.role == self.pair.role
                 && record.peer.cluster_id == peer
                 && matches!(record.phase, Phase::Copying { .. } | Phase::Following)
-                && !self.progress.has_rival(record, status.now_ms)
         };
-        if !status.record.as_ref().is_some_and(is_own) {
+        let Some(record) = status.record.as_ref().filter(|record| is_own(record)) else { return Ok(false) };
+        if self.has_rival(record, status.now_ms).await {
             return Ok(false);
         }
         self.progress.report(self.pair, &status, is_last).await.map(|()| true)
@@ -347,18 +380,15 @@ impl<R: Remote> Follower<'_, R> {
     async fn sign_off(&self, peer: u64, result: &Result<Ending, StandbyError>) {
         let pair = self.pair;
         self.progress.forget_troubles();
-        let difference = match result {
+        match result {
             Ok(Ending::Promoted | Ending::Replaced) => return,
-            Err(StandbyError::Diverged { revision, difference }) => Some((*revision, difference.clone())),
-            Err(StandbyError::SourceBehind { source_revision, standby }) => {
-                Some((*standby, format!("the source is only at revision {source_revision}")))
+            Ok(Ending::Stopped) => {}
+            Err(error) if error.difference().is_some() => {
+                if let Err(error) = pair.persist(LAST_PATIENCE, async || record_difference(pair, error).await).await {
+                    pair.warn(format!("cannot record the difference ({error}), so do not restart the follower"));
+                }
             }
-            Ok(Ending::Stopped) | Err(_) => None,
-        };
-        if let Some((revision, difference)) = difference {
-            self.progress.compared(pair.clock.now(), revision, 0, Some(difference));
-        } else if let Err(error) = result {
-            self.progress.stopped_by(error);
+            Err(error) => self.progress.stopped_by(error),
         }
         let sign_off = async {
             if self.report(peer, true).await == Ok(true) && pair.role == Role::SourceOfEtcd {
@@ -366,44 +396,5 @@ impl<R: Remote> Follower<'_, R> {
             }
         };
         pair.within(FIRST_PATIENCE, sign_off).await;
-    }
-
-    /// A fenced etcd still serves reads. Until it is stopped, this reports any client that uses it.
-    async fn guard_former_source(&self, record: &Record, forced: bool) -> Ending {
-        let pair = self.pair;
-        if forced || pair.role != Role::Standby || !record.prefix.is_empty() {
-            return Ending::Promoted;
-        }
-        if matches!(pair.source_status().await, Ok(Some(_))) {
-            return Ending::Promoted; // it refuses reads
-        }
-        self.progress.forget_troubles();
-        pair.say("the standby has been promoted; checking that no client uses the old etcd, until it is stopped");
-        let mut earlier = pair.source.activity().await;
-        let mut silences = 0;
-        while silences < GUARD_SILENCES_MAX {
-            pair.sleep(GUARD_EVERY).await;
-            let activity = pair.source.activity().await;
-            silences = if activity.members == 0 { silences + 1 } else { 0 };
-            let is_unfenced = activity.members > 0 && fence::raised(&pair.source).await.is_ok_and(|it| it.is_empty());
-            let clients = fence::clients_between(&earlier, &activity);
-            earlier = activity;
-            let Ok(status) = pair.status().await else { continue };
-            if status.record.as_ref().is_none_or(|now| now.epoch != record.epoch) {
-                return Ending::Replaced;
-            }
-            let trouble = match clients {
-                _ if is_unfenced => Some("the old etcd is no longer fenced, and accepts writes: stop it".to_owned()),
-                Some(clients) => Some(format!("clients are reading stale data from the old etcd ({clients}): stop it")),
-                None => None,
-            };
-            let had_trouble = status.record.as_ref().is_some_and(|now| now.report.trouble.is_some());
-            let must_report = had_trouble || trouble.is_some();
-            self.progress.note(pair, Task::Source, trouble);
-            if must_report {
-                drop(self.progress.report(pair, &status, true).await); // the next round reports again
-            }
-        }
-        Ending::Promoted
     }
 }

@@ -2,45 +2,18 @@
 
 use std::collections::BTreeMap;
 
-use futures_util::future::try_join_all;
-use kontiki_kv::standby::{Action, Record, Request, Response, Role, UNKNOWN_TTL};
-use kontiki_kv::{Accounts, Command, KeyRange, RangeRequest};
+use kontiki_kv::standby::{Action, Record, Role, UNKNOWN_TTL};
+use kontiki_kv::{Command, KeyRange, RangeRequest};
 use sha2::{Digest, Sha256};
 
 use super::error::StandbyError;
-use super::pair::{Pair, leases_of, unexpected};
-use super::remote::{CallError, Remote, Snapshot};
+use super::pair::{Pair, leases_of};
+use super::reads::{Ask, accounts_of, granted_ttls};
+use super::remote::{CallError, Remote};
 use super::{etcd, scope};
 
-/// The number of leases that etcd is asked about at the same time.
-const LEASES_AT_ONCE: usize = 64;
 /// The number of leases in one command.
 const LEASES_PER_COMMAND: usize = 8_192;
-
-/// Which leases etcd is asked about. Its list has only their IDs.
-#[derive(Clone, Copy)]
-pub(super) enum Ask {
-    /// Those whose time to live the standby does not know.
-    New,
-    /// All, unless there are more than this. An ID can be used again with another time to live.
-    AllUpTo(usize),
-}
-
-impl Ask {
-    pub(super) fn includes_known(self, leases: usize) -> bool {
-        matches!(self, Ask::AllUpTo(most) if leases <= most)
-    }
-}
-
-/// The time to live that each of these leases was granted, or zero.
-pub(super) async fn granted_ttls(store: &impl Remote, ids: &[i64]) -> Result<Vec<(i64, i64)>, CallError> {
-    let mut ttls = Vec::with_capacity(ids.len());
-    for ids in ids.chunks(LEASES_AT_ONCE) {
-        let leases = try_join_all(ids.iter().map(|id| store.lease(*id, false))).await?;
-        ttls.extend(ids.iter().copied().zip(leases.iter().map(|lease| lease.granted_ttl)));
-    }
-    Ok(ttls)
-}
 
 /// Gives the standby the source's leases.
 pub(super) async fn leases<R: Remote>(pair: &Pair<R>, record: &Record, ask: Ask) -> Result<(), StandbyError> {
@@ -120,22 +93,6 @@ pub(super) async fn accounts_mark<R: Remote>(pair: &Pair<R>) -> Result<u64, Stan
     Ok(u64::from_be_bytes(*hash.finalize().first_chunk().expect("a digest has 32 bytes")))
 }
 
-/// A store's users, with the hashes of their passwords, and its roles. etcd reveals the hashes only in a snapshot.
-pub(super) async fn accounts_of(store: &impl Remote) -> Result<Accounts, CallError> {
-    match store.standby(&Request::Accounts).await {
-        Ok(Response::Accounts(accounts)) => Ok(accounts),
-        Ok(_) => Err(unexpected()),
-        Err(CallError::Unsupported) => {
-            let listed = store.listed_accounts().await?;
-            if listed.users.is_empty() {
-                return Ok(listed);
-            }
-            Ok(store.snapshot().await?.contents().accounts.clone())
-        }
-        Err(error) => Err(error),
-    }
-}
-
 /// Gives the standby the source's users and roles, unless `known` is their mark.
 pub(super) async fn accounts<R: Remote>(
     pair: &Pair<R>,
@@ -147,6 +104,13 @@ pub(super) async fn accounts<R: Remote>(
         return Ok(());
     }
     let wanted = scope::accounts_of(&record.prefix, accounts_of(&pair.source).await.map_err(StandbyError::at_source)?);
+    // The standby's copy is all that an abort can restore the permissions from.
+    if !record.prefix.is_empty()
+        && !scope::has_permissions(&wanted)
+        && scope::has_permissions(&accounts_of(&pair.standby).await.map_err(StandbyError::at_standby)?)
+    {
+        return Err(StandbyError::PrefixIsFenced);
+    }
     let accounts = match pair.role {
         Role::Standby => Some(wanted),
         Role::SourceOfEtcd => etcd::set_accounts(&pair.standby, &wanted).await.map(|()| None)?,

@@ -7,7 +7,7 @@
 //! - A [`Pair`] is the two stores, each behind the trait [`Remote`], which the simulator also implements.
 //! - [`follow`] sets the standby up (`attach`), `copy`s a snapshot, and replays the source's `changes`. It also
 //!   `mirror`s what has no revisions, `compare`s both sides, and stores `reports`.
-//! - [`cutover`] raises a `fence` on the source, and promotes the standby.
+//! - [`cutover`] raises a `fence` on the source, and promotes the standby. The follower then `guard`s the old etcd.
 //! - `etcd` writes to a standby that has only etcd's API.
 
 mod attach;
@@ -19,8 +19,10 @@ mod error;
 mod etcd;
 mod fence;
 mod follow;
+mod guard;
 mod mirror;
 mod pair;
+mod reads;
 mod remote;
 mod reports;
 mod scope;

@@ -30,6 +30,8 @@ pub struct Pair<R> {
     pub standby: R,
     /// The part of the store that has the record.
     pub role: Role,
+    /// True if the standby is only the target of an import.
+    pub is_import: bool,
     pub(super) clock: Arc<dyn Clock>,
     entropy: Arc<dyn Entropy>,
     notify: Box<dyn Fn(Notice)>,
@@ -100,7 +102,7 @@ impl<R: Remote> Pair<R> {
             status => (Role::Standby, status.map_err(StandbyError::at_standby)?),
         };
         let request_bytes_max = Cell::new(usize::try_from(status.request_bytes_max).unwrap_or(usize::MAX));
-        Ok(Pair { source, standby, role, clock, entropy, notify, request_bytes_max })
+        Ok(Pair { source, standby, role, is_import: false, clock, entropy, notify, request_bytes_max })
     }
 
     /// The store with the record.

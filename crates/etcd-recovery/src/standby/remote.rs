@@ -47,6 +47,8 @@ pub struct Activity {
     pub members: usize,
     /// The addresses of the others.
     pub unseen: Vec<String>,
+    /// The addresses that should tell, and neither respond nor refuse the connection. They may have clients.
+    pub stalled: Vec<String>,
     /// Open streams of watches and of lease renewals.
     pub streams: u64,
     /// Requests about keys and leases since the members were started.

@@ -24,6 +24,16 @@ pub fn is_followed(status: &Status) -> bool {
     status.record.as_ref().is_some_and(|record| is_recent(&record.report))
 }
 
+/// Stores that the two sides differ, if that is what the error says.
+pub(super) async fn record_difference<R: Remote>(pair: &Pair<R>, error: &StandbyError) -> Result<(), StandbyError> {
+    let Some((revision, difference)) = error.difference() else { return Ok(()) };
+    let status = pair.status().await?;
+    let Some(record) = status.record.filter(|record| record.role == pair.role) else { return Ok(()) };
+    let difference = Some(difference.chars().take(TEXT_BYTES_MAX / 4).collect());
+    let comparison = Some(Comparison { revision, at_ms: status.now_ms, keys: 0, difference });
+    pair.apply(record.epoch, Action::Report(Report { comparison, ..record.report })).await
+}
+
 /// The follower's tasks. Each has its own trouble.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Task {
@@ -47,6 +57,8 @@ pub(super) struct Progress {
     current_at: Cell<Option<Duration>>,
     comparison: RefCell<Option<(Duration, Comparison)>>,
     troubles: RefCell<BTreeMap<Task, String>>,
+    /// The room that the last resynchronization would have needed, if the standby lacked it.
+    pub lacking_room: Cell<u64>,
 }
 
 impl Progress {
@@ -59,6 +71,7 @@ impl Progress {
             current_at: Cell::default(),
             comparison: RefCell::default(),
             troubles: RefCell::default(),
+            lacking_room: Cell::default(),
         }
     }
 
@@ -93,8 +106,8 @@ impl Progress {
         self.troubles.borrow_mut().remove(&Task::Replay);
     }
 
-    pub fn compared(&self, at: Duration, revision: i64, keys: u64, difference: Option<String>) {
-        *self.comparison.borrow_mut() = Some((at, Comparison { revision, at_ms: 0, keys, difference }));
+    pub fn compared(&self, at: Duration, revision: i64, keys: u64) {
+        *self.comparison.borrow_mut() = Some((at, Comparison { revision, at_ms: 0, keys, difference: None }));
     }
 
     /// Records the outcome of a task's last attempt, and tells the operator if it is news.
@@ -146,6 +159,7 @@ impl Progress {
             standby_revision: self.revision.get().unwrap_or(last.standby_revision),
             current_at_ms: self.current_at.get().map_or(0, time_of_day).max(last.current_at_ms),
             comparison: comparison.or_else(|| last.comparison.clone()),
+            trouble_since_ms: if last.trouble.is_some() { last.trouble_since_ms } else { status.now_ms },
             trouble,
         };
         pair.apply(record.epoch, Action::Report(report)).await

@@ -50,6 +50,11 @@ pub fn accounts_of(prefix: &[u8], mut accounts: Accounts) -> Accounts {
     accounts
 }
 
+/// True if these accounts of a prefix have a permission that a fence would revoke.
+pub fn has_permissions(accounts: &Accounts) -> bool {
+    accounts.roles.iter().any(|(name, permissions)| name != ROOT && !permissions.is_empty())
+}
+
 /// The roles that can use keys with the prefix through a permission that reaches beyond it.
 pub fn wider_roles(prefix: &[u8], accounts: &Accounts) -> Vec<String> {
     let is_wider = |permission: &Permission| overlaps(permission, prefix) && !is_within(permission, prefix);

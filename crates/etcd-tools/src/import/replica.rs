@@ -35,19 +35,18 @@ pub async fn prepare(args: &ImportArgs, endpoints: &[String]) -> Result<Option<P
         Err(_) => return Ok(None),
     };
     let is_interrupted = status.record.as_ref().is_some_and(Record::is_standby);
-    // Each of these would make a standby writable next to its source.
-    if standby::is_followed(&status) && is_interrupted {
-        return Err(Failure::error("the target is a standby, and its follower is running"));
+    // An import would make it writable next to its source.
+    if status.record.as_ref().is_some_and(|record| record.is_standby() && !record.peer.is_import) {
+        return Err(Failure::error("the target is a standby: use `kontiki standby promote`, which fences the source"));
     }
     if is_interrupted && !args.resume && args.tenant.is_none() {
-        return Err(Failure::arguments(
-            "the target is a standby. If an interrupted import has left it like that, continue with --resume",
-        ));
+        return Err(Failure::arguments("the target holds an interrupted import: continue it with --resume"));
     }
     if !(is_interrupted || status.is_empty && (is_required || args.follow)) {
         return if is_required { Err(failure(StandbyError::NotEmpty)) } else { Ok(None) };
     }
-    let pair = remote::pair(args.source()?, args.standby(endpoints)?).await?;
+    let mut pair = remote::pair(args.source()?, args.standby(endpoints)?).await?;
+    pair.is_import = true;
     match remote::check_access(&pair).await {
         Err(_) if !is_required && !is_interrupted => Ok(None),
         checked => checked.map(|()| Some(pair)),

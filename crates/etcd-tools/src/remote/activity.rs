@@ -1,5 +1,6 @@
 //! Finds out from the metrics of etcd's members whether they have clients. etcd's API does not tell.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -8,9 +9,10 @@ use kontiki_api::rpc::Member;
 use kontiki_etcd_client::Context;
 use kontiki_etcd_client::http::Request;
 use kontiki_etcd_recovery::standby::Activity;
+use tokio::time::timeout;
 
-/// Writes are paused while a member is asked.
-pub const TIMEOUT: Duration = Duration::from_millis(700);
+/// A member that takes longer to respond counts as stalled.
+pub const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The services through which clients use keys and leases.
 const SERVICES: [&str; 5] =
@@ -23,17 +25,37 @@ struct Counts {
     requests: u64,
 }
 
-pub async fn of(context: &Context, members: &[Member], endpoints: &[String]) -> Activity {
-    let ask = async |endpoint: &String| {
-        counts_in(&context.http(endpoint, Request::get("/metrics", TIMEOUT)).await.ok()?.body)
-    };
-    // A member can have several endpoints, and an advertised one can lead to another server.
-    let mut seen: BTreeMap<u64, Counts> = join_all(endpoints.iter().map(ask)).await.into_iter().flatten().collect();
-    seen.retain(|id, _| members.iter().any(|member| member.id == *id));
+/// Asks these endpoints. `expected` has those that must not stay silent, and gets those that respond. `members` is empty if
+/// they are not known.
+pub async fn of(
+    context: &Context,
+    members: &[Member],
+    endpoints: &[String],
+    expected: &RefCell<BTreeMap<String, Option<u64>>>,
+) -> Activity {
+    let ask = |endpoint| timeout(TIMEOUT, context.http(endpoint, Request::get("/metrics", 2 * TIMEOUT)));
+    let responses = join_all(endpoints.iter().map(|endpoint| ask(endpoint))).await;
+    let mut expected = expected.borrow_mut();
+    let mut seen: BTreeMap<u64, Counts> = BTreeMap::new();
+    let mut stalled = Vec::new();
+    for (endpoint, response) in endpoints.iter().zip(responses) {
+        let Ok(response) = response else {
+            stalled.push(endpoint.clone());
+            continue;
+        };
+        // A member can have several endpoints, and an advertised one can lead to another server.
+        let is_member = |id: u64| members.is_empty() || members.iter().any(|member| member.id == id);
+        if let Some((id, counts)) = response.ok().and_then(|it| counts_in(&it.body)).filter(|(id, _)| is_member(*id)) {
+            expected.insert(endpoint.clone(), Some(id));
+            seen.insert(id, counts);
+        }
+    }
+    stalled.retain(|endpoint| expected.get(endpoint).is_some_and(|id| id.is_none_or(|id| !seen.contains_key(&id))));
     let unseen = members.iter().filter(|member| !seen.contains_key(&member.id));
     Activity {
         members: seen.len(),
         unseen: unseen.flat_map(|member| member.client_urls.first().cloned()).collect(),
+        stalled,
         streams: seen.values().map(|counts| counts.streams).sum(),
         requests: seen.values().map(|counts| counts.requests).sum(),
     }

@@ -7,13 +7,16 @@ mod messages;
 mod snapshot;
 mod watch;
 
-use std::cell::{Cell, OnceCell};
+use std::cell::{Cell, OnceCell, RefCell};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use kontiki_api::rpc::{self, alarm_request::AlarmAction};
 use kontiki_cli::Failure;
 use kontiki_etcd_client::messages::Refusal;
+use kontiki_etcd_client::trouble::{Cause, Trouble};
 use kontiki_etcd_client::{Connection, Context, calls};
 use kontiki_etcd_recovery::standby::{
     Activity, CallError, Changed, Head, Notice, Pair, Remote, Side, StandbyError, status_of,
@@ -22,7 +25,7 @@ use kontiki_kv::standby::{Request, Response};
 use kontiki_kv::{Accounts, Alarm, Command, RangeRequest, RangeResult};
 use kontiki_store::LeaseTimeToLive;
 use kontiki_world::{RealClock, RealEntropy};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
 
 use self::link::Link;
@@ -40,6 +43,8 @@ pub struct GrpcRemote {
     is_kontiki: Cell<Option<bool>>,
     /// The members, once they have been listed.
     members: OnceCell<Vec<rpc::Member>>,
+    /// The given endpoints and those that have served metrics, each with its member if that is known.
+    with_metrics: RefCell<BTreeMap<String, Option<u64>>>,
 }
 
 /// Connects to both stores. The progress of their replication is printed on standard error.
@@ -83,7 +88,23 @@ pub fn failure(error: StandbyError) -> Failure {
 
 impl GrpcRemote {
     pub fn new(context: Context) -> GrpcRemote {
-        GrpcRemote { link: Link::new(context), is_kontiki: Cell::new(None), members: OnceCell::new() }
+        let with_metrics = RefCell::new(context.settings.endpoints.iter().map(|it| (it.clone(), None)).collect());
+        GrpcRemote { link: Link::new(context), is_kontiki: Cell::new(None), members: OnceCell::new(), with_metrics }
+    }
+
+    /// Describes a response that shows that the store may be accepting writes. A refused login or certificate counts.
+    pub async fn sign_of_life(&self, patience: Duration) -> Option<String> {
+        let context = &self.link.context;
+        let probe =
+            async |endpoint: &String| match timeout(patience, context.ask_only(endpoint, catch_up)).await.ok()? {
+                Ok(_) => Some(format!("{endpoint} serves reads")),
+                Err(Trouble { cause: Cause::Refused(Some(Refusal::TimedOut)), .. }) => None,
+                Err(Trouble { text, cause: Cause::Settings | Cause::Refused(Some(_)) }) => {
+                    Some(format!("{endpoint}: {text}"))
+                }
+                Err(_) => None,
+            };
+        join_all(context.settings.endpoints.iter().map(probe)).await.into_iter().flatten().next()
     }
 
     /// True if the flags name a user or a client certificate.
@@ -296,9 +317,8 @@ impl Remote for GrpcRemote {
     }
 
     async fn activity(&self) -> Activity {
-        let Ok(Ok(members)) = tokio::time::timeout(activity::TIMEOUT, self.members()).await else {
-            return Activity::default();
-        };
-        activity::of(&self.link.context, members, &self.all_endpoints(members)).await
+        let members = timeout(activity::TIMEOUT, self.members()).await.ok().and_then(Result::ok);
+        let members = members.unwrap_or_default();
+        activity::of(&self.link.context, members, &self.all_endpoints(members), &self.with_metrics).await
     }
 }

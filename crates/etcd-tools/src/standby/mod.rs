@@ -19,6 +19,7 @@ use self::args::{FollowArgs, Sides, StandbyCommand};
 use self::record::Stores;
 use crate::remote::{self, failure};
 use crate::runtime::runtime;
+use crate::scope::note_cluster;
 
 /// Runs a subcommand, and reports an error on standard error.
 pub fn run(args: &StandbyArgs) -> ExitCode {
@@ -38,7 +39,9 @@ pub fn run(args: &StandbyArgs) -> ExitCode {
 }
 
 async fn follow(args: &FollowArgs) -> Result<(), Failure> {
-    let pair = remote::pair(args.sides.source()?, args.sides.standby()?).await?;
+    let source = args.sides.source()?;
+    note_cluster(&source, "standby follow", "For each other tenant, run a follower with --from-tenant NAME").await;
+    let pair = remote::pair(source, args.sides.standby()?).await?;
     if !pair.status().await.map_err(failure)?.record.is_some_and(|record| record.role == pair.role) {
         remote::check_access(&pair).await?;
     }

@@ -7,15 +7,18 @@ use kontiki_cli::Failure;
 use kontiki_cli::output::{gotext, print_text};
 use kontiki_etcd_client::session::asked_to_end;
 use kontiki_etcd_recovery::standby::cutover::{self, Aftermath, Failed, Forced, Promotion, Terms};
-use kontiki_etcd_recovery::standby::{Remote as _, StandbyError};
-use kontiki_kv::standby::Role;
+use kontiki_etcd_recovery::standby::{StandbyError, is_followed};
+use kontiki_kv::standby::{Phase, Role};
 
 use super::args::PromoteArgs;
 use super::status::printable;
 use crate::remote::{self, GrpcRemote, failure};
+use crate::scope::note_cluster;
 
 const UNFINISHED: &str = "The source may be fenced. Run this command again to finish the cutover, or \
                           `kontiki standby abort` to undo it";
+const TENANTS_ADVICE: &str = "The other tenants stay where they are, but the fence makes the probes of their members \
+                              fail. Move them first, with --from-tenant NAME";
 /// How long a forced promotion waits for a sign of life from the source.
 const PROBE: Duration = Duration::from_secs(3);
 
@@ -23,10 +26,19 @@ pub async fn run(args: &PromoteArgs) -> Result<(), Failure> {
     if args.force {
         return force(args).await;
     }
-    let pair = remote::pair(args.sides.source()?, args.sides.standby()?).await?;
+    let source = args.sides.source()?;
+    note_cluster(&source, "standby promote", TENANTS_ADVICE).await;
+    let pair = remote::pair(source, args.sides.standby()?).await?;
     let terms = Terms { timeout: args.timeout, ignores_clients: args.ignore_clients, fences: true };
     if args.check {
         cutover::check(&pair, terms).await.map_err(failure)?;
+        // A real cutover finds this out by catching up, before it raises the fence.
+        let status = pair.status().await.map_err(failure)?;
+        if is_followed(&status)
+            && let Some(trouble) = status.record.and_then(|record| record.report.trouble)
+        {
+            return Err(Failure::error(format!("the follower reports a problem: {}", printable(&trouble))));
+        }
         return print_text("The standby is ready to be promoted.\n");
     }
     let switch = async || run_hook(args.switch.as_deref(), args.timeout).await;
@@ -40,7 +52,7 @@ pub async fn run(args: &PromoteArgs) -> Result<(), Failure> {
     };
     let mut text = format!("Promoted the standby at revision {revision}.");
     if let Some(pause) = pause {
-        text += &format!(" Writes were paused for {} ms.", pause.as_millis());
+        text += &format!(" Neither side accepted writes for {} ms.", pause.as_millis());
     }
     print_text(&(text + "\n"))?;
     if source_serves_reads {
@@ -91,11 +103,11 @@ async fn run_hook(command: Option<&str>, timeout: Duration) -> Result<(), String
 async fn force(args: &PromoteArgs) -> Result<(), Failure> {
     let standby = GrpcRemote::new(args.sides.standby()?);
     let forced = Forced::prepare(&standby).await.map_err(failure)?;
-    if !forced.loses_nothing() && !args.sides.from.is_empty() {
-        let source = GrpcRemote::new(args.sides.source()?);
-        if tokio::time::timeout(PROBE, source.head()).await.is_ok_and(|head| head.is_ok()) {
-            return Err(failure(StandbyError::SourceIsAlive));
-        }
+    if !forced.record.is_promoted()
+        && !args.sides.from.is_empty()
+        && let Some(sign) = GrpcRemote::new(args.sides.source()?).sign_of_life(PROBE).await
+    {
+        return Err(failure(StandbyError::SourceIsAlive).advising(Some(sign)));
     }
     print_text(&losses(&forced))?;
     if forced.is_incomplete() && !args.accept_incomplete {
@@ -109,7 +121,7 @@ async fn force(args: &PromoteArgs) -> Result<(), Failure> {
     }
     let revision = cutover::force(&standby, &forced, args.bump_revision).await.map_err(failure)?;
     print_text(&format!("Promoted the standby at revision {revision}.\n"))?;
-    if !forced.loses_nothing() {
+    if !forced.record.is_promoted() {
         eprintln!(
             "WARNING: the former source is not fenced, and will accept writes if it comes back. Keep clients away from \
              it. To fence it then, run `kontiki standby promote` with --from and without --force"
@@ -125,8 +137,10 @@ fn losses(forced: &Forced) -> String {
     }
     let source = printable(&record.peer.endpoints);
     let mut text = format!("The standby of {source} is at revision {}.\n", status.revision);
-    if forced.loses_nothing() {
-        return text + "A cutover has fenced and drained the source, so nothing is lost.\n";
+    if record.phase == Phase::Drained {
+        return text
+            + "An interrupted cutover has drained the source, so nothing is lost unless its fence has been lifted. \
+               Finishing that cutover without --force would keep the clients' watches.\n";
     }
     let report = &record.report;
     let moment = |time_ms: u64| {

@@ -6,9 +6,11 @@ use kontiki_kv::{Alarm, ROOT};
 use super::{PATIENCE, Terms};
 use crate::standby::compare::{Pace, compare};
 use crate::standby::error::{Side, StandbyError};
-use crate::standby::mirror::{self, Ask};
+use crate::standby::mirror;
 use crate::standby::pair::{Pair, State};
+use crate::standby::reads::Ask;
 use crate::standby::remote::Remote;
+use crate::standby::reports::record_difference;
 use crate::standby::{etcd, fence, scope};
 
 /// A comparison is repeated this often if a compaction interrupts it.
@@ -33,13 +35,18 @@ pub async fn check<R: Remote>(pair: &Pair<R>, terms: Terms) -> Result<Checked, S
         Phase::Promoted { .. } => return Err(StandbyError::AlreadyPromoted),
         Phase::Fencing | Phase::Drained | Phase::Aborting => return Err(StandbyError::CutoverInProgress),
     }
+    StandbyError::check_record(&record)?;
     let first_checks = async || {
         check_peer(pair, &record).await?;
         check_alarms(pair).await?;
         if terms.fences { fence::check_no_other(pair, &record).await } else { Ok(()) }
     };
     pair.persist(PATIENCE, first_checks).await?;
-    let (revision, keys) = compare_all(pair, &record).await?;
+    let compared = compare_all(pair, &record).await;
+    if let Err(error) = &compared {
+        drop(record_difference(pair, error).await); // the follower's next comparison finds it too
+    }
+    let (revision, keys) = compared?;
     pair.say(format!("both sides have the same {keys} keys at revision {revision}"));
 
     let refresh = async || {
@@ -108,6 +115,12 @@ async fn check_alarm_fence<R: Remote>(pair: &Pair<R>, terms: Terms) -> Result<()
         return Ok(());
     }
     let activity = pair.source.activity().await;
+    if !activity.stalled.is_empty() {
+        return Err(StandbyError::CannotSeeClients(
+            "a member in --from does not respond to /metrics in time, so its remaining clients cannot be detected. If \
+             its machine is down, leave it out of --from",
+        ));
+    }
     if activity.members == 0 {
         return Err(StandbyError::CannotSeeClients(
             "etcd does not serve /metrics on its client port, so its remaining clients cannot be detected",

@@ -22,15 +22,10 @@ impl Forced {
         let record = record.ok_or(StandbyError::NotStandby)?;
         let forced = Forced { status, record };
         let is_recent = forced.status.now_ms.abs_diff(forced.record.report.source_seen_ms) < SILENCE_MS;
-        if is_recent && forced.record.report.follower != 0 && !forced.loses_nothing() {
+        if is_recent && forced.record.report.follower != 0 && !forced.record.is_promoted() {
             return Err(StandbyError::SourceIsAlive);
         }
         Ok(forced)
-    }
-
-    /// True if a cutover has already fenced and drained the source.
-    pub fn loses_nothing(&self) -> bool {
-        matches!(self.record.phase, Phase::Drained | Phase::Promoted { .. })
     }
 
     /// True if the keys do not form a state that the source ever had.
@@ -39,11 +34,10 @@ impl Forced {
     }
 }
 
-/// Promotes the standby as it was prepared, and returns its revision. `bump` is added to that, unless nothing is lost.
+/// Promotes the standby as it was prepared, and returns its revision. `bump` is added to that.
 pub async fn force(standby: &impl Remote, forced: &Forced, bump: u64) -> Result<i64, StandbyError> {
-    // The revision of a prefix must get ahead of the shared source in either case.
-    let bump = if forced.loses_nothing() && forced.record.prefix.is_empty() { 0 } else { bump };
-    let action = Action::Promote { bump, forced: !forced.loses_nothing() };
+    // Even after a drain, nothing shows that the source's fence has stayed in place.
+    let action = Action::Promote { bump, forced: true };
     let request = Request::Apply(StandbyCommand { epoch: forced.record.epoch, action });
     let error = match standby.standby(&request).await {
         Ok(Response::Apply(result)) => result.err().unwrap_or(Refusal::Superseded).into(),

@@ -16,9 +16,10 @@ use super::changes::Changes;
 use super::compare::compare_counts;
 use super::error::StandbyError;
 use super::follow::LOOK_EVERY;
-use super::mirror::{self, Ask};
+use super::mirror;
 use super::pair::Pair;
-use super::remote::Remote;
+use super::reads::Ask;
+use super::remote::{Activity, Remote};
 use super::{etcd, fence};
 
 /// How long a step that does not keep clients waiting is repeated.
@@ -115,8 +116,12 @@ pub async fn promote<R: Remote>(
     let is_etcd = terms.fences && cutover.record.prefix.is_empty() && pair.role == Role::Standby;
     let source_serves_reads = is_etcd
         && pair.within(LAST_CALL, pair.source_status()).await.is_some_and(|status| matches!(status, Ok(None)))
-        && pair.source.activity().await.members > 0;
+        && is_running(&pair.source.activity().await);
     Ok(Promotion { revision, pause, source_serves_reads })
+}
+
+fn is_running(etcd: &Activity) -> bool {
+    etcd.members > 0 || !etcd.stalled.is_empty()
 }
 
 /// The record, unless it is about the promotion of a store that a later cutover has replaced again.
@@ -173,6 +178,8 @@ impl<R: Remote> Cutover<'_, R> {
             Phase::Promoted { revision, forced } => {
                 if forced {
                     self.fence_late().await;
+                } else {
+                    pair.within(LAST_CALL, self.stop_reads_late()).await;
                 }
                 return Ok(revision);
             }
@@ -315,7 +322,9 @@ impl<R: Remote> Cutover<'_, R> {
             Some(Err(StandbyError::FenceLifted)) => Err(StandbyError::FenceLifted),
             // The fence is durable, so a source that is down stays fenced.
             Some(Err(_)) | None if !is_etcd => {
-                pair.warn("the source does not respond, so it may serve stale reads later: keep it stopped");
+                pair.warn(
+                    "the source does not respond, so it may serve stale reads later: run this command again then",
+                );
                 Ok(())
             }
             _ => Ok(()),
@@ -347,9 +356,23 @@ impl<R: Remote> Cutover<'_, R> {
         let drain = async || {
             // Permissions do not say which cutover they belong to, so a late request of an abort may have restored some.
             fence::raise(pair, &self.record).await?;
+            if fence::is_prefix_open(pair, &self.record.prefix).await? {
+                return Err(StandbyError::AccountsChanged);
+            }
             self.changes().await?.advance_to(pair.source_head().await?.revision).await
         };
         self.in_time("draining the source", drain).await
+    }
+
+    /// A Kontiki source that was down at the end of its cutover serves reads when it comes back.
+    async fn stop_reads_late(&self) {
+        let (source, fence) = (&self.pair.source, Fence::of(self.record.epoch));
+        if source.is_kontiki() && fence::raised(source).await.is_ok_and(|fences| fences == [fence]) {
+            match fence::set(source, fence.stopping_reads(), true).await {
+                Ok(()) => self.pair.say("the former source no longer serves reads"),
+                Err(error) => self.pair.warn(format!("the former source still serves reads: {error}")),
+            }
+        }
     }
 
     /// After a forced promotion, the former source accepts writes when it comes back.
@@ -388,6 +411,14 @@ async fn abort_epoch<R: Remote>(pair: &Pair<R>, epoch: Option<u64>) -> Result<bo
             _ if epoch.is_some_and(|epoch| epoch != record.epoch) => return Err(Refusal::Superseded.into()),
             // The request for an earlier fence may have arrived after that cutover was aborted.
             Phase::Copying { .. } | Phase::Following if record.prefix.is_empty() => {
+                return fence::lift(pair, &record).await;
+            }
+            // A revoked permission looks like the work of an operator, unless this run has revoked it, or none is left.
+            Phase::Following
+                if epoch.is_some()
+                    || (!record.cutovers.is_empty() && !fence::is_prefix_open(pair, &record.prefix).await?) =>
+            {
+                checks::check_peer(pair, &record).await?;
                 return fence::lift(pair, &record).await;
             }
             Phase::Copying { .. } | Phase::Following => return Ok(()),

@@ -3,7 +3,7 @@
 use kontiki_kv::{Accounts, AuthCommand, Command, Permission};
 
 use crate::standby::error::StandbyError;
-use crate::standby::mirror::accounts_of;
+use crate::standby::reads::accounts_of;
 use crate::standby::remote::{CallError, Remote};
 
 pub(in crate::standby) async fn set_accounts(etcd: &impl Remote, wanted: &Accounts) -> Result<(), StandbyError> {

@@ -10,8 +10,8 @@ use kontiki_kv::standby::{Request, Response, Role};
 
 use crate::standby::error::StandbyError;
 use crate::standby::fence;
-use crate::standby::mirror::{Ask, granted_ttls};
 use crate::standby::pair::{Pair, RETRY_PAUSE, leases_of, unexpected};
+use crate::standby::reads::{Ask, LEASES_AT_ONCE, granted_ttls};
 use crate::standby::remote::{CallError, Remote};
 
 /// etcd grants no lease for less than two seconds.
@@ -20,7 +20,6 @@ pub(in crate::standby) const RENEW_EVERY: Duration = Duration::from_millis(500);
 const ENDED_TTL: i64 = 3_600;
 /// How long etcd may take to reach the revision at which the source's leases were read.
 const CATCH_UP: Duration = Duration::from_secs(2);
-const LEASES_AT_ONCE: usize = 64;
 
 pub(in crate::standby) async fn renew_all<R: Remote>(pair: &Pair<R>) -> Result<(), StandbyError> {
     let ids = pair.standby.lease_ids().await.map_err(StandbyError::at_standby)?;

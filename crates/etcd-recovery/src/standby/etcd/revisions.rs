@@ -1,6 +1,7 @@
 //! Turns each revision of the source into one write to etcd.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki_kv::standby::{Refusal, Replay, Revision};
@@ -17,6 +18,8 @@ use crate::standby::scope;
 
 /// The default of etcd's `--max-txn-ops`.
 const OPERATIONS_MAX: usize = 128;
+/// With its default settings, etcd gives up a request after this time.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(7);
 
 pub(in crate::standby) async fn replay<R: Remote>(pair: &Pair<R>, batch: &Replay) -> Result<(), StandbyError> {
     let etcd = &pair.standby;
@@ -40,7 +43,11 @@ pub(in crate::standby) async fn replay<R: Remote>(pair: &Pair<R>, batch: &Replay
                  leases has expired"
             ),
             Err(CallError::Rejected(reason)) => return Err(StandbyError::EtcdRejects(number, reason)),
-            Err(error) => return Err(StandbyError::at_standby(error)),
+            Err(error) => {
+                // The request may still be applied. Its conditions stop it only until its key has changed again.
+                pair.sleep(REQUEST_TIMEOUT).await;
+                return Err(StandbyError::at_standby(error));
+            }
         };
         return Err(StandbyError::Diverged { revision: number, difference });
     }
@@ -59,12 +66,15 @@ async fn command_for(etcd: &impl Remote, revision: &Revision) -> Result<Command,
     if let Some(id) = revoked_lease(etcd, changes).await? {
         return Ok(Command::LeaseRevoke { id });
     }
+    let puts: BTreeSet<&Bytes> = changes.iter().filter(|change| change.version != 0).map(|put| &put.key).collect();
+    let count =
+        async |range| Ok(etcd.range(&RangeRequest { range, count_only: true, ..RangeRequest::default() }).await?.count);
     let mut success = Vec::new();
     let continues_deletion =
         |one: &KeyValue, next: &KeyValue| one.version == 0 && next.version == 0 && one.key < next.key;
     for run in changes.chunk_by(continues_deletion) {
         if run[0].version == 0 {
-            success.extend(deletions(etcd, run).await?);
+            success.extend(deletions(run, &puts, &count).await?.into_iter().map(delete));
         } else {
             success.push(operation(&run[0]));
         }
@@ -111,35 +121,64 @@ async fn revoked_lease(etcd: &impl Remote, changes: &[KeyValue]) -> Result<Optio
     Ok(attached.iter().eq(changes.iter().map(|change| &change.key)).then_some(id))
 }
 
-/// Few deletions that remove exactly these keys, which are sorted.
-async fn deletions(etcd: &impl Remote, mut keys: &[KeyValue]) -> Result<Vec<RequestOp>, CallError> {
-    let holds_only = async |range: &KeyRange, keys: usize| {
-        let request = RangeRequest { range: range.clone(), count_only: true, ..RangeRequest::default() };
-        Ok::<bool, CallError>(etcd.range(&request).await?.count == keys as i64)
-    };
+/// Few ranges that have exactly these keys, which are sorted. `puts` are the keys that the same revision puts, and `count`
+/// counts the keys before that revision.
+async fn deletions(
+    keys: &[KeyValue],
+    puts: &BTreeSet<&Bytes>,
+    count: &impl AsyncFn(KeyRange) -> Result<i64, CallError>,
+) -> Result<Vec<KeyRange>, CallError> {
+    // A transaction can delete and put the same key only with a range that has no end, so the source has used one too.
+    let (mut keys, tail) = keys.split_at(keys.iter().position(|it| puts.contains(&it.key)).unwrap_or(keys.len()));
     let range_of =
         |keys: &[KeyValue]| KeyRange { key: keys[0].key.clone(), range_end: scope::after(&keys[keys.len() - 1].key) };
-    let mut operations = Vec::new();
-    while let Some(first) = keys.first() {
-        // Only with a range that has no end does etcd allow the same transaction to put one of the keys again.
-        let open = KeyRange { key: first.key.clone(), range_end: Bytes::from_static(&[0]) };
-        if holds_only(&open, keys.len()).await? {
-            operations.push(delete(open));
-            break;
-        }
+    let mut ranges = Vec::new();
+    while !keys.is_empty() {
         // The longest run that no other key interrupts.
         let mut fits = 1;
         let mut too_many = keys.len() + 1;
         while too_many - fits > 1 {
             let middle = fits.midpoint(too_many);
-            if holds_only(&range_of(&keys[..middle]), middle).await? {
+            let range = range_of(&keys[..middle]);
+            let has_put = puts.range::<&Bytes, _>(&range.key..&range.range_end).next().is_some();
+            if !has_put && count(range).await? == middle as i64 {
                 fits = middle;
             } else {
                 too_many = middle;
             }
         }
-        operations.push(delete(range_of(&keys[..fits])));
+        ranges.push(range_of(&keys[..fits]));
         keys = &keys[fits..];
     }
-    Ok(operations)
+    ranges.extend(tail.first().map(|first| KeyRange { key: first.key.clone(), range_end: Bytes::from_static(&[0]) }));
+    Ok(ranges)
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+
+    use super::*;
+
+    /// Each character is a key. A range is shown as its first and its last key.
+    fn ranges(existing: &str, deleted: &str, put: &str) -> Vec<String> {
+        let key = |byte: u8| Bytes::from(vec![byte]);
+        let deleted: Vec<KeyValue> =
+            deleted.bytes().map(|it| KeyValue { key: key(it), ..KeyValue::default() }).collect();
+        let put: Vec<Bytes> = put.bytes().map(key).collect();
+        let count = async |range: KeyRange| {
+            Ok(existing.bytes().map(key).filter(|it| range.key <= it && it < &range.range_end).count() as i64)
+        };
+        let ranges = deletions(&deleted, &put.iter().collect(), &count).now_or_never().and_then(Result::ok);
+        let shown = |range: KeyRange| format!("{}-{}", range.key.escape_ascii(), range.range_end[..1].escape_ascii());
+        ranges.into_iter().flatten().map(shown).collect()
+    }
+
+    #[test]
+    fn deletions_spare_the_keys_that_stay_and_those_that_the_revision_creates() {
+        assert_eq!(ranges("abcdef", "abdef", ""), ["a-b", "d-f"]);
+        assert_eq!(ranges("abc", "abc", "z"), ["a-c"]);
+        assert_eq!(ranges("abde", "abde", "c"), ["a-b", "d-e"]);
+        assert_eq!(ranges("abcde", "acde", "d"), ["a-a", "c-c", "d-\\x00"]);
+    }
 }
