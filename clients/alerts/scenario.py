@@ -12,7 +12,10 @@ from support import Failure, expect
 Steps = Callable[[Cluster, Alerts], None]
 
 COMMON_DUTIES = {"backup", "change-log", "compaction", "scrub", "re-replication", "certificates"}
-DUTIES = {Product.ETCD: COMMON_DUTIES, Product.SHARDED: COMMON_DUTIES | {"garbage-collection", "resolved-timestamp"}}
+DUTIES = {
+    Product.ETCD: COMMON_DUTIES | {"standby"},
+    Product.SHARDED: COMMON_DUTIES | {"garbage-collection", "resolved-timestamp"},
+}
 
 
 @dataclass

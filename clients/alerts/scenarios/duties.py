@@ -2,6 +2,8 @@
 
 import json
 import os
+import signal
+import subprocess
 import time
 from functools import partial
 
@@ -107,6 +109,24 @@ def duty_history_compaction(cluster: Cluster, alerts: Alerts) -> None:
     http(f"{member.url}/v3/maintenance/alarm", json.dumps(alarm).encode())
     alerts.overdue("compaction", cause="compaction")
     cluster.run("ctl", "alarm", "disarm")
+
+
+@scenario(Product.ETCD, duties=["standby"])
+def duty_standby(cluster: Cluster, alerts: Alerts) -> None:
+    """One tenant is the standby of another, and its follower hangs."""
+    [member] = cluster.start(1)
+    for name in ("source", "standby"):
+        cluster.run("tenant", "create", name)
+    sides = [f"--from={member.url}", "--from-tenant=source", f"--to={member.url}", "--tenant=standby"]
+    command = [str(cluster.lab.binary), "standby"]
+    follower = subprocess.Popen([*command, "follow", *sides], stderr=subprocess.DEVNULL)
+    cluster.cleanup.callback(follower.wait)
+    cluster.cleanup.callback(follower.kill)
+    subprocess.run([*command, "status", "--wait=1m", *sides], check=True, capture_output=True)
+    alerts.silent()
+    follower.send_signal(signal.SIGSTOP)
+    alerts.overdue("standby", cause="standby follow")
+    follower.send_signal(signal.SIGCONT)
 
 
 @scenario(Product.ETCD, duties=["re-replication"])

@@ -126,3 +126,19 @@ async fn a_data_directory_is_made_for_a_member_that_is_started_later() {
     later.start_member(0).await;
     assert!(ctl(&later, &["get", "", "--prefix", "--count-only", "-w", "fields"]).contains("\"Count\" : 2003"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_target_that_cannot_be_a_standby_is_followed_by_repeated_copies() {
+    let (source, target) = (Cluster::start(1, &[]).await, Cluster::start(1, &[]).await);
+    ctl(&source, &["put", "deleted", "x"]);
+    ctl(&target, &["put", "stranger", "x"]);
+    let (from, to) = (format!("--from={}", source.client_url(0)), format!("--to={}", target.client_url(0)));
+    let log = target.directory().join("import.log");
+    let mut import = Process::with_log(kontiki().args(["import", &from, &to, "--follow", "--force"]), &log);
+    until("the first copy is complete", || std::fs::read_to_string(&log).unwrap().contains("Ctrl-C"));
+    ctl(&source, &["del", "deleted"]);
+    until("the deletion has arrived", || ctl(&target, &["get", "", "--prefix"]).is_empty());
+    ctl(&source, &["put", "last", "x"]);
+    assert!(import.end(Signal::INT).success());
+    assert_eq!(ctl(&target, &["get", "", "--prefix"]), "last\nx\n");
+}

@@ -49,6 +49,7 @@ mod released_items;
 mod runbooks;
 mod sim;
 mod snapshots;
+mod standby;
 mod stores;
 mod support;
 mod tenants;

@@ -1,0 +1,74 @@
+//! One customer of a shared store.
+
+use super::{Replication, Store, assert_contains, fails, succeeds};
+use crate::support::Cluster;
+
+/// Creates the customers `a` and `b`, and returns the store as root and the lease of `b`.
+fn shared(cluster: &Cluster) -> (Store, String) {
+    let store = Store::of(cluster);
+    let mut lease = String::new();
+    for name in ["a", "b"] {
+        lease = store.grant(600);
+        store.ctl(&format!("put /{name}/key 1 --lease={lease}"));
+        store.ctl(&format!("role add {name}"));
+        store.ctl(&format!("role grant-permission {name} readwrite /{name}/ --prefix"));
+        store.ctl(&format!("user add {name}:word"));
+        store.ctl(&format!("user grant-role {name} {name}"));
+    }
+    (store.enable_auth(), lease)
+}
+
+fn assert_has_only_customer_a(store: &Store, other_lease: &str) {
+    assert!(!store.ctl("get / --prefix --keys-only").contains("/b/"));
+    assert_eq!(store.ctl("user list"), "a\nroot\n");
+    let leases = store.ctl("lease list");
+    assert!(leases.contains("found 1 leases") && !leases.contains(other_lease), "{leases}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_prefix_is_taken_over_while_the_other_customers_keep_writing() {
+    let (first, second) = (Cluster::start(1, &[]).await, Cluster::start(1, &[]).await);
+    let (source, other_lease) = shared(&first);
+    let standby = Store::of(&second).new_tenant("a", "").as_user("root:secret");
+    let replication = Replication::new(&source, &standby);
+    let _follower = replication.follow("--prefix=/a/");
+    assert_contains(&fails(&replication.command("standby follow --prefix=/b/")), "differs from --prefix");
+    source.ctl("put /a/new 1");
+    source.ctl("put /b/new 1");
+    assert_contains(&fails(&replication.command("standby promote --switch=false")), "aborted");
+    source.as_user("a:word").ctl("put /a/new 2");
+    assert_contains(&fails(&replication.command("import --prefix=/a/")), "which fences the source");
+    // A permission that is granted behind the fence would leave the customer two writable stores.
+    let grant = source.command("ctl role grant-permission a readwrite /a/sub/ --prefix").join(" ");
+    let switch = format!("--switch='{}' {grant}", env!("CARGO_BIN_EXE_kontiki"));
+    assert_contains(&fails(&[replication.command("standby promote"), vec![switch]].concat()), "were changed");
+
+    replication.promote("");
+    assert_has_only_customer_a(&standby, &other_lease);
+    assert_contains(&source.as_user("a:word").refuses("get /a/new"), "permission denied");
+    source.as_user("b:word").ctl("put /b/new 2");
+    assert_contains(&standby.ctl("get /a/new -w fields"), "\"ModRevision\" : 6 ");
+
+    // The skipped revisions must survive a round trip through etcd's format.
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("etcd.db").display().to_string();
+    succeeds(&standby.command(&format!("export {file}")));
+    succeeds(&Store::of(&second).command(&format!("tenant restore copy --snapshot={file}")));
+    assert_eq!(Store { tenant: Some("copy"), ..standby.clone() }.contents(""), standby.contents(""));
+    standby.as_user("a:word").ctl("put /a/new 3");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_prefix_is_imported_once_into_a_new_tenant() {
+    let (first, second) = (Cluster::start(1, &[]).await, Cluster::start(1, &[]).await);
+    let (source, other_lease) = shared(&first);
+    let target = Store { tenant: Some("a"), ..Store::of(&second).as_user("root:secret") };
+    let import = Replication::new(&source, &target).command("import --prefix=/a/");
+    assert_contains(&succeeds(&import), "Verified: both clusters hold 1 keys");
+    assert_has_only_customer_a(&target, &other_lease);
+    assert_contains(&target.ctl("get /a/key -w fields"), "\"ModRevision\" : 2 ");
+    for store in [&source, &target] {
+        store.as_user("a:word").ctl("put /a/key 2");
+    }
+    assert_contains(&fails(&import), "already has keys");
+}
