@@ -19,7 +19,7 @@ check_lints() {
 check_script_lints() {
     local venv=$target/lint-venv
     local benches=(backups.py cluster.py deletion.py figures.py growth.py juicefs.py kubernetes.py large.py lists.py plots.py
-        serial.py streams.py watchers.py ycsb.py)
+        serial.py standby.py streams.py watchers.py ycsb.py)
     local typed=(.ci/*.py .ci/quick docs/site/{build,sources.py} packaging/sbom.py crates/kontiki/tests/released/record.py)
     if [ ! -x "$venv/bin/mypy" ]; then
         python3 -m venv "$venv"
@@ -30,12 +30,14 @@ check_script_lints() {
     "$venv/bin/ruff" check --no-cache "${typed[@]}" packaging/checks/sbom.py
     "$venv/bin/mypy" --strict --scripts-are-modules --cache-dir "$venv/cache" "${typed[@]}"
     "$venv/bin/ruff" check --no-cache packaging/checks/{rendered,settings}.py
+    (cd clients/migration && "$venv/bin/ruff" check --no-cache . run)
+    (cd clients/migration && "$venv/bin/mypy" --strict --scripts-are-modules --cache-dir "$venv/cache" ./*.py run)
     # PyYAML has no type annotations.
     "$venv/bin/mypy" --strict --disable-error-code import-untyped --cache-dir "$venv/cache" packaging/checks/{rendered,settings}.py
 
     need shellcheck shellcheck
     git grep --untracked -zlE '^#!/.*sh$|^# shellcheck shell=' -- .ci crates/tls/tests/openssl fuzz packaging \
-        clients/tikv clients/{upgrade,upgrade-stores,backups.sh,tenants-kubernetes.sh,etcd-files.sh} |
+        clients/migration clients/tikv clients/{upgrade,upgrade-stores,backups.sh,tenants-kubernetes.sh,etcd-files.sh} |
         xargs -0 shellcheck --external-sources --severity warning
 }
 
@@ -256,6 +258,18 @@ check_kubernetes() {
     conda_packages kubernetes-server kubernetes-client
     check_build
     clients/tenants-kubernetes.sh "$program"
+}
+
+# Executes docs/etcd/live-migration.md. It limits the pause of writes, so it uses the optimized binary.
+check_migration() {
+    conda_packages kubernetes-server kubernetes-client
+    need /usr/sbin/haproxy haproxy
+    need socat socat
+    need ss iproute2
+    cargo build --locked --quiet --release
+    local as_root=(env)
+    [ "$(id -u)" -eq 0 ] || as_root=(sudo env "PATH=$PATH")
+    "${as_root[@]}" "KONTIKI=$target/release/kontiki" clients/migration/run
 }
 
 # --- What we ship ---
