@@ -11,6 +11,7 @@ check_seeds() {
     "$simulator" sim --seeds 160..172 --profile shards
     "$simulator" sim --seeds 100..106 --profile tenants
     "$simulator" sim --seeds 0..10 --profile etcd-recovery
+    "$simulator" sim --seeds 0..6 --profile standby
     "$simulator" sim --seeds 100..103 --profile tenant-recovery
     "$simulator" sim --seeds 0..4 --profile shard-recovery
     "$simulator" sim --seeds 0..4 --profile groups
@@ -48,6 +49,7 @@ check_simulation_etcd() {
     simulate --seeds 0..100 --profile follow-ups --require-marks
     simulate --seeds 100..140 --profile tenants --require-marks
     simulate --seeds 0..200 --profile etcd-recovery --require-marks
+    simulate --seeds 0..80 --profile standby --require-marks
     simulate --seeds 100..140 --profile tenant-recovery --require-marks
 }
 

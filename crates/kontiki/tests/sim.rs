@@ -108,7 +108,7 @@ fn marks_that_are_not_reached_fail_where_they_are_required() {
 
 #[test]
 fn the_recovery_profiles_run_for_a_time() {
-    for profile in ["etcd-recovery", "tenant-recovery"] {
+    for profile in ["etcd-recovery", "tenant-recovery", "standby"] {
         held(&["--minutes", "0.001", "--from", "3", "--jobs", "1", "--profile", profile]);
     }
 }

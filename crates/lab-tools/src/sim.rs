@@ -102,6 +102,7 @@ pub fn run(args: &SimArgs) -> ExitCode {
             (tenants::PROFILE, tenants::ABOUT),
             (tenants::RECOVERY_PROFILE, tenants::ABOUT_RECOVERY),
             (kontiki_sim::etcd::recovery::PROFILE, kontiki_sim::etcd::recovery::ABOUT),
+            (kontiki_sim::etcd::standby::PROFILE, kontiki_sim::etcd::standby::ABOUT),
             (kontiki_sim::etcd::FOLLOW_UPS, kontiki_sim::etcd::ABOUT_FOLLOW_UPS),
         ];
         let all = of_store.iter().chain(GroupsProfile::NAMES).chain(&others);

@@ -11,8 +11,8 @@ use kontiki_store::GROUP;
 use crate::checkers;
 use crate::cluster::Cluster;
 use crate::etcd::checks::{self, Limits};
-use crate::etcd::recovery;
 use crate::etcd::{EtcdSubject, EtcdWitness, FOLLOW_UPS, History, LEASE_ERROR, Mix, Replay};
+use crate::etcd::{recovery, standby};
 use crate::many;
 use crate::marks::SharedMarks;
 use crate::mistakes;
@@ -72,6 +72,7 @@ fn plan(order: &Order) -> Result<Plan, OrderError> {
         None if order.profile == tenants::PROFILE => Plan::draw_for_tenants(order.seed),
         None if order.profile == tenants::RECOVERY_PROFILE => Plan::draw_for_tenants(order.seed).with_correct_clocks(),
         None if order.profile == recovery::PROFILE => Plan::draw_for_etcd_recovery(order.seed),
+        None if order.profile == standby::PROFILE => Plan::draw_for_standby(order.seed),
         None if order.profile == mistakes::PROFILE => mistakes::plan(order.seed),
         None if order.profile == shards::MISTAKES => {
             Plan { script: Script::default(), ..Plan::draw_for_shards(order.seed) }
@@ -114,9 +115,11 @@ pub fn run(order: &Order, on_line: Option<&mut dyn FnMut(&Line)>) -> Result<Repo
         let ((report, outcome), profile) = (run(plan, on_line), order.profile.clone());
         return Ok(Report { seed: order.seed, profile, failure: outcome.err().map(failure), ..report });
     }
-    if [tenants::PROFILE, tenants::RECOVERY_PROFILE, recovery::PROFILE].contains(&order.profile.as_str()) {
+    let with_operator = [tenants::PROFILE, tenants::RECOVERY_PROFILE, recovery::PROFILE, standby::PROFILE];
+    if with_operator.contains(&order.profile.as_str()) {
         let (report, outcome) = match order.profile.as_str() {
             recovery::PROFILE => recovery::run(plan, on_line),
+            standby::PROFILE => standby::run(plan, on_line),
             profile => tenants::run(plan, profile == tenants::RECOVERY_PROFILE, on_line),
         };
         let profile = order.profile.clone();

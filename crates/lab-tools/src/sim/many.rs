@@ -96,6 +96,7 @@ fn endless(first: u64, order: &Order) -> Result<Seeds, String> {
         tenants::RECOVERY_PROFILE,
         kontiki_sim::etcd::FOLLOW_UPS,
         kontiki_sim::etcd::recovery::PROFILE,
+        kontiki_sim::etcd::standby::PROFILE,
     ];
     let is_own_kind = is_sharded(order) || own_kinds.contains(&&*order.profile);
     if order.script.is_some() || GroupsProfile::named(&order.profile).is_some() || is_own_kind {
@@ -183,6 +184,7 @@ fn conclude(args: &SimArgs, order: &Order, summary: &Summary, took: Duration) ->
         None if order.profile == tenants::RECOVERY_PROFILE => {
             marks::required_with_backups(marks::TENANT_RESTORES).collect()
         }
+        None if order.profile == kontiki_sim::etcd::standby::PROFILE => marks::required_of_standby().collect(),
         None if is_sharded => marks::required_of_shards().collect(),
         None if order.profile == tenants::PROFILE => marks::required_of_tenants().collect(),
         None if order.profile == kontiki_sim::etcd::FOLLOW_UPS => marks::required_of_follow_ups().collect(),

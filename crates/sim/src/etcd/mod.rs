@@ -15,6 +15,7 @@ mod probe;
 pub mod recovery;
 mod replay;
 mod requests;
+pub mod standby;
 pub(crate) mod subject;
 mod subscription;
 mod witness;

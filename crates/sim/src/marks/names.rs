@@ -186,6 +186,26 @@ pub const ALL: &[(&str, &str)] = &[
     ("restores: refused", "a restore of the etcd store failed with a reason"),
     ("restores: cluster forced", "one member continued alone"),
     ("restores: cluster replaced", "a new cluster started from restored volumes"),
+    ("standby: keys compared", "a member of a standby had the keys that its source had at the same revision"),
+    ("standby: resynchronized", "a standby copied another snapshot because its source had compacted past it"),
+    ("standby: copy interrupted", "a follower was killed while it was copying a snapshot"),
+    ("standby: command staged", "a command was sent to a standby in parts"),
+    ("standby: response lost", "a store carried out a command's write, and the response was lost"),
+    ("standby: late request", "a command's write reached its store after the command had given up on it"),
+    ("standby: write rejected by the standby", "a client tried to write to a standby"),
+    ("standby: write rejected by the fence", "a client tried to write to a fenced source"),
+    ("standby: killed while fencing", "a command was killed before the source was drained"),
+    ("standby: killed after the drain", "a command was killed between the drain and the promotion"),
+    ("standby: killed while aborting", "a command was killed during an abort"),
+    ("standby: cutover continued", "a command continued the cutover that an earlier command had begun"),
+    ("standby: cutover aborted", "an abort undid a cutover"),
+    ("standby: promoted from etcd", "a standby replaced a source that has only etcd's API"),
+    ("standby: promoted from Kontiki", "a standby replaced a Kontiki source"),
+    ("standby: prefix promoted", "a standby took over one prefix of its source"),
+    ("standby: returned to etcd", "a former source that has only etcd's API was promoted again"),
+    ("standby: returned to Kontiki", "a former Kontiki source was promoted again"),
+    ("standby: promotion forced", "a standby was promoted without its source"),
+    ("standby: lease expired after a cutover", "a lease that the source had granted expired at the promoted standby"),
     ("tenant restores: backup of a copy", "a copy of the cluster added a backup of a tenant"),
     ("tenant restores: cluster forced", "one member continued alone with its tenants"),
     ("tenant restores: copy of another survivor", "a recovery took a tenant's data from another survivor's disk"),
@@ -228,6 +248,9 @@ pub const RECOVERY: &str = "recovery: ";
 
 /// Marks with this prefix are required of the seeds of the profile `etcd-recovery`, and of no others.
 pub const RESTORES: &str = "restores: ";
+
+/// Marks with this prefix are required of the seeds of the profile `standby`, and of no others.
+pub const STANDBY: &str = "standby: ";
 
 /// Marks with this prefix are required of the seeds of the profile `tenant-recovery`, and of no others.
 pub const TENANT_RESTORES: &str = "tenant restores: ";
