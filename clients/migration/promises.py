@@ -8,12 +8,11 @@ from datastore import PROXY, Datastore
 from expect import eventually, expect
 from load import Watcher, Writer
 
-LONGEST_PAUSE_SECONDS = 2
 WRITERS = 4
 
 
 class WritesAndWatches:
-    """Writes pause only briefly and are never lost, and every watch receives every change exactly once."""
+    """No acknowledged write is lost, and every watch receives every change exactly once."""
 
     def __init__(self, api_servers: list[ApiServer], namespace: str) -> None:
         self.prefix = f"/registry/configmaps/{namespace}/"
@@ -50,10 +49,6 @@ class WritesAndWatches:
 
     def longest_pause(self) -> float:
         return max(writer.longest_pause() for writer in self.writers)
-
-    def verify_pause(self) -> None:
-        expect(self.longest_pause() < LONGEST_PAUSE_SECONDS,
-               f"writes paused for {self.longest_pause():.2f} s. This check needs an otherwise idle machine")
 
     @staticmethod
     def wait_for(watcher: Watcher, revision: int) -> None:

@@ -15,6 +15,7 @@ from guide import Guide
 from nodes import create_nodes
 from promises import NoLeaseExpires, NoRelist, SameLeader, WritesAndWatches
 
+LONGEST_PAUSE_SECONDS = 2
 # Longer than a master lease and a leader election lease, which both last 15 seconds.
 OBSERVATION_SECONDS = 17
 # An idle watch receives a progress notification within two intervals of about five seconds.
@@ -24,6 +25,7 @@ PROGRESS_NOTIFICATION_SECONDS = 12
 class Scenario:
     def __init__(self, installation: str, api_servers: int, work: Path) -> None:
         self.installation = installation
+        self.pauses: dict[str, float] = {}
         self.nodes = create_nodes(work)
         self.first = self.nodes[0]
         self.guide = Guide(installation, self.nodes, self.nodes[:api_servers])
@@ -47,6 +49,7 @@ class Scenario:
         self.expect_etcd_is_retired()
         self.expect_writes()
         self.guide.expect_all_blocks_have_run()
+        self.expect_short_pauses()
 
     def start_trial(self) -> None:
         self.guide.follow("Set the addresses", "Copy etcd's certificates", "Script the API server's restart",
@@ -77,7 +80,7 @@ class Scenario:
         leader.verify()
         leases.verify(primary)
         print("No write was lost, no watch was interrupted, the leader is the same, and no lease expired.")
-        load.verify_pause()
+        self.pauses[name] = load.longest_pause()
 
     def compact(self) -> None:
         """Compacts as an API server does every five minutes, so that idle watches depend on progress notifications."""
@@ -100,6 +103,12 @@ class Scenario:
             os.killpg(promote.pid, signal.SIGKILL)
         promote.wait()
         expect(switched.exists(), f"`promote` failed:\n{(self.first.logs / 'interrupted-promote.log').read_text()}")
+
+    def expect_short_pauses(self) -> None:
+        """Comes last, so that a busy machine can still run all other checks."""
+        for name, seconds in self.pauses.items():
+            expect(seconds < LONGEST_PAUSE_SECONDS,
+                   f"{name}: writes paused for {seconds:.2f} s. This check needs an otherwise idle machine")
 
     def expect_writes(self) -> None:
         for api_server in self.api_servers:
