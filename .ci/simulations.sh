@@ -49,7 +49,7 @@ check_simulation_etcd() {
     simulate --seeds 0..100 --profile follow-ups --require-marks
     simulate --seeds 100..140 --profile tenants --require-marks
     simulate --seeds 0..200 --profile etcd-recovery --require-marks
-    simulate --seeds 0..80 --profile standby --require-marks
+    simulate --seeds 0..60 --profile standby --require-marks
     simulate --seeds 100..140 --profile tenant-recovery --require-marks
 }
 

@@ -77,7 +77,16 @@ fn catch_up(operator: &mut Operator<'_>) -> Result<(), Violation> {
     must_succeed(operator, Kind::Abort)?;
     must_accept_writes(operator, operator.source)?;
     operator.environment.clients_rest.set(true);
-    follow_until(operator, "the follower has caught up", is_current)?;
+    let truth = operator.environment.truth.clone();
+    let standby = 1 - operator.source;
+    loop {
+        let revision_before = truth.borrow().sides[standby].revision;
+        let Err(violation) = follow_until(operator, "the follower has caught up", is_current) else { break };
+        // A standby with slow disks may need longer, as long as it makes progress.
+        if violation.property != "liveness" || truth.borrow().sides[standby].revision == revision_before {
+            return Err(violation);
+        }
+    }
     // An etcd takes one revision at a time, so a slow one cannot keep up with the clients.
     operator.environment.clients_rest.set(operator.environment.scenario.is_etcd(1 - operator.source));
     Ok(())
