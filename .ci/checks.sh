@@ -31,7 +31,7 @@ check_script_lints() {
     "$venv/bin/mypy" --strict --scripts-are-modules --cache-dir "$venv/cache" "${typed[@]}"
     "$venv/bin/ruff" check --no-cache packaging/checks/{rendered,settings}.py
     (cd clients/migration && "$venv/bin/ruff" check --no-cache . run)
-    (cd clients/migration && "$venv/bin/mypy" --strict --scripts-are-modules --cache-dir "$venv/cache" ./*.py run)
+    (cd clients/migration && "$venv/bin/mypy" --strict --scripts-are-modules --cache-dir "$venv/cache" ./*.py stand-ins/*.py run)
     # PyYAML has no type annotations.
     "$venv/bin/mypy" --strict --disable-error-code import-untyped --cache-dir "$venv/cache" packaging/checks/{rendered,settings}.py
 

@@ -19,6 +19,12 @@ pub(super) enum Attached {
 }
 
 pub(super) async fn attach<R: Remote>(pair: &Pair<R>, options: &FollowOptions) -> Result<Attached, StandbyError> {
+    if pair.role == Role::SourceOfEtcd {
+        let source = pair.status().await?;
+        if source.is_empty && source.record.is_none() {
+            return Err(StandbyError::Swapped);
+        }
+    }
     match pair.role {
         Role::Standby => attach_kontiki(pair, &options.prefix).await,
         Role::SourceOfEtcd if !options.prefix.is_empty() => Err(StandbyError::PrefixForEtcd),
@@ -83,7 +89,7 @@ async fn check_again<R: Remote>(pair: &Pair<R>, record: &Record, revision: i64) 
         return StandbyError::check_record(record);
     }
     match check_equal(pair, &record.prefix, revision).await {
-        Err(StandbyError::HistoryGone(_)) => StandbyError::check_record(record),
+        Err(StandbyError::HistoryGone(_) | StandbyError::SourceBehind { .. }) => StandbyError::check_record(record),
         result => result,
     }
 }
@@ -110,6 +116,7 @@ async fn attach_etcd<R: Remote>(pair: &Pair<R>) -> Result<Attached, StandbyError
         if record.role == Role::SourceOfEtcd && record.peer.cluster_id == etcd.cluster_id {
             let is_fenced = !fence::raised(&pair.source).await.map_err(StandbyError::at_source)?.is_empty();
             if record.phase == Phase::Following && record.difference().is_some() {
+                check_no_clients(pair).await?;
                 check_again(pair, record, etcd.revision).await?;
                 return begin(pair, &source, etcd, &Bytes::new()).await;
             }
@@ -121,11 +128,13 @@ async fn attach_etcd<R: Remote>(pair: &Pair<R>) -> Result<Attached, StandbyError
             return Err(StandbyError::SourceIsStandby);
         }
     }
-    if let Some(clients) = fence::clients(pair, &pair.standby).await {
-        return Err(StandbyError::EtcdHasClients(clients));
-    }
+    check_no_clients(pair).await?;
     check_equal(pair, &Bytes::new(), etcd.revision).await?;
     begin(pair, &source, etcd, &Bytes::new()).await
+}
+
+async fn check_no_clients<R: Remote>(pair: &Pair<R>) -> Result<(), StandbyError> {
+    fence::clients(pair, &pair.standby).await.map_or(Ok(()), |clients| Err(StandbyError::EtcdHasClients(clients)))
 }
 
 /// Checks that the source had the target's keys at the target's revision.

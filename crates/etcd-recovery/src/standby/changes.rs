@@ -10,6 +10,7 @@ use bytes::Bytes;
 use futures_util::FutureExt as _;
 use kontiki_kv::standby::{Action, Replay, Revision, Role};
 
+use super::compare::check_last_revision;
 use super::error::StandbyError;
 use super::etcd;
 use super::pair::Pair;
@@ -34,6 +35,8 @@ pub(super) struct Changes<'p, R: Remote> {
     pair: &'p Pair<R>,
     epoch: u64,
     prefix: Bytes,
+    /// The standby's revision when the watch was opened.
+    start: i64,
     /// The standby's revision.
     pub replayed: i64,
     /// The last revision that has arrived.
@@ -55,11 +58,13 @@ impl<'p, R: Remote> Changes<'p, R> {
     pub async fn after(pair: &'p Pair<R>, epoch: u64, prefix: &Bytes, revision: i64) -> Result<Self, StandbyError> {
         let head = pair.source_revision_from(revision).await?;
         // This starts one revision early, because older versions of etcd drop the deletions of the compacted revision.
+        // That revision also shows whether the source still has the standby's history.
         let watch = pair.source.watch(revision).await.map_err(StandbyError::at_source)?;
         Ok(Changes {
             pair,
             epoch,
             prefix: prefix.clone(),
+            start: revision,
             replayed: revision,
             received: revision,
             waiting: VecDeque::new(),
@@ -115,6 +120,9 @@ impl<'p, R: Remote> Changes<'p, R> {
         let Watched { revisions, head } = message.map_err(StandbyError::at_source)?;
         self.head = self.head.max(head);
         for revision in revisions {
+            if revision.revision == self.start {
+                check_last_revision(self.pair, &self.prefix, &revision).await?;
+            }
             if revision.revision <= self.received {
                 continue;
             }

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use kontiki_kv::standby::Role;
+use kontiki_kv::standby::{Revision, Role};
 use kontiki_kv::{KeyRange, KeyValue, RangeRequest};
 
 use super::error::{Side, StandbyError, shown};
 use super::pair::{Pair, page_of};
-use super::remote::Remote;
+use super::remote::{CallError, Remote};
 use super::scope;
 
 /// How long a page is tried again, so that an election does not end a long comparison.
@@ -76,6 +76,27 @@ fn first_difference(source: &[KeyValue], standby: &[KeyValue]) -> Option<String>
         (Some(one), Some(other)) if one.value != other.value => format!("key {} has another value", shown(&one.key)),
         (Some(one), Some(_)) => format!("key {} has another revision, version or lease", shown(&one.key)),
     })
+}
+
+/// Checks that the standby has what the source has written in this revision, which is the standby's last. A source that
+/// was rolled back has almost certainly written something else under that number.
+pub(super) async fn check_last_revision<R: Remote>(
+    pair: &Pair<R>,
+    prefix: &[u8],
+    Revision { revision, changes }: &Revision,
+) -> Result<(), StandbyError> {
+    let Some(change) = changes.iter().rfind(|change| change.key.starts_with(prefix)) else { return Ok(()) };
+    let range = KeyRange { key: change.key.clone(), ..KeyRange::default() };
+    let found = match pair.standby.range(&RangeRequest { range, revision: *revision, ..RangeRequest::default() }).await
+    {
+        Err(CallError::Compacted) => return Ok(()), // another follower has gone further
+        found => found.map_err(StandbyError::at_standby)?.kvs,
+    };
+    let expected = if change.version == 0 { &[] } else { std::slice::from_ref(change) };
+    match first_difference(expected, &found) {
+        Some(difference) => Err(StandbyError::Diverged { revision: *revision, difference }),
+        None => Ok(()),
+    }
 }
 
 /// Compares only the numbers of keys, which takes little time.

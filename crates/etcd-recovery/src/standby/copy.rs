@@ -20,13 +20,18 @@ use super::{mirror, scope};
 
 /// How long a batch is tried again before the snapshot is given up.
 const PATIENCE: Duration = Duration::from_secs(120);
+/// While the standby lacks room, no snapshot is downloaded for this long. Then the source may have shrunk.
+const ROOM_RECHECK: Duration = Duration::from_secs(300);
 const SAY_EVERY: Duration = Duration::from_secs(10);
 
 pub(super) async fn copy<R: Remote>(pair: &Pair<R>, progress: &Progress) -> Result<(), StandbyError> {
     let State { record, revision } = pair.state().await?;
     let prefix = &record.prefix;
     let head = pair.source_revision_from(revision).await?;
-    check_room(pair, progress, progress.lacking_room.get()).await?;
+    let (lacking, since) = progress.lacking_room.get();
+    if pair.clock.now() < since + ROOM_RECHECK {
+        check_room(pair, lacking).await?;
+    }
     // The mark must not be newer than the users and roles that it stands for.
     let mark = mirror::accounts_mark(pair).await?;
     pair.say(format!("copying a snapshot of the source, which is at revision {head}"));
@@ -43,7 +48,13 @@ pub(super) async fn copy<R: Remote>(pair: &Pair<R>, progress: &Progress) -> Resu
     if record.phase == Phase::Following {
         // A copy that cannot finish would replace a usable state with an unusable one.
         let bytes = bytes_after(&mut snapshot, prefix, revision).await.map_err(StandbyError::at_source)?;
-        check_room(pair, progress, bytes).await?;
+        let room = check_room(pair, bytes).await;
+        progress.lacking_room.set((if room.is_err() { bytes } else { 0 }, pair.clock.now()));
+        if room.is_err() && is_compacted_past {
+            // The source has discarded this history too, and it may be what fills the standby.
+            pair.apply(record.epoch, Action::Compact { revision }).await?;
+        }
+        room?;
     }
     // A new epoch keeps out any other follower, whose snapshot may have different holes.
     let epoch = pair.new_epoch();
@@ -52,8 +63,11 @@ pub(super) async fn copy<R: Remote>(pair: &Pair<R>, progress: &Progress) -> Resu
         return Err(kontiki_kv::standby::Refusal::Superseded.into());
     }
     // The users come first, so that the keys are never without their protection.
-    let accounts = Action::Accounts { accounts: Some(scope::accounts_of(prefix, contents.accounts)), mark };
-    pair.persist(PATIENCE, async || pair.apply(epoch, accounts.clone()).await).await?;
+    let wanted = scope::accounts_of(prefix, contents.accounts);
+    if !mirror::is_left_fenced(pair, &record, &wanted).await? {
+        let accounts = Action::Accounts { accounts: Some(wanted), mark };
+        pair.persist(PATIENCE, async || pair.apply(epoch, accounts.clone()).await).await?;
+    }
 
     let mut writer = Writer::new(pair, progress, epoch, revision, head);
     let mut current = Revision { revision: revision + 1, changes: deletions };
@@ -84,10 +98,8 @@ pub(super) async fn copy<R: Remote>(pair: &Pair<R>, progress: &Progress) -> Resu
     Ok(())
 }
 
-/// Remembers a lack of room, so that no further snapshot is downloaded until it has been fixed.
-async fn check_room<R: Remote>(pair: &Pair<R>, progress: &Progress, bytes: u64) -> Result<(), StandbyError> {
+async fn check_room<R: Remote>(pair: &Pair<R>, bytes: u64) -> Result<(), StandbyError> {
     let room = pair.status().await?.room_bytes;
-    progress.lacking_room.set(if room < bytes { bytes } else { 0 });
     if room < bytes { Err(StandbyError::NoRoom(bytes - room)) } else { Ok(()) }
 }
 

@@ -55,6 +55,8 @@ pub enum StandbyError {
          Make sure that no client can reach it, and confirm that with --isolated-etcd"
     )]
     EtcdNotIsolated,
+    #[error("the source (--from) is an empty Kontiki, and the target (--to) is an etcd: exchange --from and --to")]
+    Swapped,
     #[error("the target etcd (--to) still has clients ({0}): disconnect them first")]
     EtcdHasClients(String),
     #[error("--prefix cannot be used with an etcd as the standby, because etcd cannot skip revisions")]
@@ -69,7 +71,9 @@ pub enum StandbyError {
         "a cutover is in progress: finish it with `kontiki standby promote`, or undo it with `kontiki standby abort`"
     )]
     CutoverInProgress,
-    #[error("the target (--to) is not a standby of this source: set it up with `kontiki standby follow`")]
+    #[error(
+        "the target (--to) is not a standby of the source: check the order of --from and --to, or run `kontiki standby follow`"
+    )]
     NotStandby,
     #[error(
         "the standby is at revision {standby}, but the source is only at revision {source_revision}. The source has \
@@ -104,8 +108,8 @@ pub enum StandbyError {
     )]
     SourceIsFenced,
     #[error(
-        "no permission within the prefix is left in the source, so a cutover seems to have fenced it. The standby keeps \
-         its users and roles. Unless another standby has been promoted, run `kontiki standby abort`, or grant them again"
+        "no permission within the prefix is left in the source, perhaps because of an aborted cutover, so users and roles \
+         are not being replicated. Unless another standby has been promoted, grant the permissions again in the source"
     )]
     PrefixIsFenced,
     #[error("the standby needs room for {0} more bytes to resynchronize: raise its quota, or free disk space")]

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use kontiki_kv::standby::{Action, Record, Role, UNKNOWN_TTL};
-use kontiki_kv::{Command, KeyRange, RangeRequest};
+use kontiki_kv::{Accounts, Command, KeyRange, RangeRequest};
 use sha2::{Digest, Sha256};
 
 use super::error::StandbyError;
@@ -93,6 +93,19 @@ pub(super) async fn accounts_mark<R: Remote>(pair: &Pair<R>) -> Result<u64, Stan
     Ok(u64::from_be_bytes(*hash.finalize().first_chunk().expect("a digest has 32 bytes")))
 }
 
+/// True if the fence of an aborted cutover may have arrived late, and taken all permissions from these accounts of a
+/// prefix. The standby's copy of the permissions is then the last one.
+pub(super) async fn is_left_fenced<R: Remote>(
+    pair: &Pair<R>,
+    record: &Record,
+    wanted: &Accounts,
+) -> Result<bool, StandbyError> {
+    if record.prefix.is_empty() || record.cutovers.is_empty() || scope::has_permissions(wanted) {
+        return Ok(false);
+    }
+    Ok(scope::has_permissions(&accounts_of(&pair.standby).await.map_err(StandbyError::at_standby)?))
+}
+
 /// Gives the standby the source's users and roles, unless `known` is their mark.
 pub(super) async fn accounts<R: Remote>(
     pair: &Pair<R>,
@@ -104,11 +117,7 @@ pub(super) async fn accounts<R: Remote>(
         return Ok(());
     }
     let wanted = scope::accounts_of(&record.prefix, accounts_of(&pair.source).await.map_err(StandbyError::at_source)?);
-    // The standby's copy is all that an abort can restore the permissions from.
-    if !record.prefix.is_empty()
-        && !scope::has_permissions(&wanted)
-        && scope::has_permissions(&accounts_of(&pair.standby).await.map_err(StandbyError::at_standby)?)
-    {
+    if is_left_fenced(pair, record, &wanted).await? {
         return Err(StandbyError::PrefixIsFenced);
     }
     let accounts = match pair.role {

@@ -57,8 +57,8 @@ pub(super) struct Progress {
     current_at: Cell<Option<Duration>>,
     comparison: RefCell<Option<(Duration, Comparison)>>,
     troubles: RefCell<BTreeMap<Task, String>>,
-    /// The room that the last resynchronization would have needed, if the standby lacked it.
-    pub lacking_room: Cell<u64>,
+    /// The room that the last resynchronization would have needed, if the standby lacked it, and when that was.
+    pub lacking_room: Cell<(u64, Duration)>,
 }
 
 impl Progress {

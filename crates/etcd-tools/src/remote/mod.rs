@@ -35,6 +35,8 @@ use crate::etcd::{load, save};
 const ETCD_WATCH_WINDOW: i64 = 1_000;
 /// How long a command waits for a cluster that is starting or electing a leader.
 const PATIENCE: Duration = Duration::from_secs(5);
+/// An advertised endpoint that never responds must not delay every look for clients, because writes are paused meanwhile.
+const SURVEY_EVERY: Duration = Duration::from_secs(60);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 pub struct GrpcRemote {
@@ -45,6 +47,8 @@ pub struct GrpcRemote {
     members: OnceCell<Vec<rpc::Member>>,
     /// The given endpoints and those that have served metrics, each with its member if that is known.
     with_metrics: RefCell<BTreeMap<String, Option<u64>>>,
+    /// When the other advertised endpoints were last asked for metrics.
+    surveyed: Cell<Option<Instant>>,
 }
 
 /// Connects to both stores. The progress of their replication is printed on standard error.
@@ -89,7 +93,13 @@ pub fn failure(error: StandbyError) -> Failure {
 impl GrpcRemote {
     pub fn new(context: Context) -> GrpcRemote {
         let with_metrics = RefCell::new(context.settings.endpoints.iter().map(|it| (it.clone(), None)).collect());
-        GrpcRemote { link: Link::new(context), is_kontiki: Cell::new(None), members: OnceCell::new(), with_metrics }
+        GrpcRemote {
+            link: Link::new(context),
+            is_kontiki: Cell::new(None),
+            members: OnceCell::new(),
+            with_metrics,
+            surveyed: Cell::new(None),
+        }
     }
 
     /// Describes a response that shows that the store may be accepting writes. A refused login or certificate counts.
@@ -319,6 +329,12 @@ impl Remote for GrpcRemote {
     async fn activity(&self) -> Activity {
         let members = timeout(activity::TIMEOUT, self.members()).await.ok().and_then(Result::ok);
         let members = members.unwrap_or_default();
-        activity::of(&self.link.context, members, &self.all_endpoints(members), &self.with_metrics).await
+        let endpoints = if self.surveyed.get().is_some_and(|at| at.elapsed() < SURVEY_EVERY) {
+            self.with_metrics.borrow().keys().cloned().collect()
+        } else {
+            self.surveyed.set(Some(Instant::now()));
+            self.all_endpoints(members)
+        };
+        activity::of(&self.link.context, members, &endpoints, &self.with_metrics).await
     }
 }

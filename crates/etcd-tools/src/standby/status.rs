@@ -23,8 +23,7 @@ pub async fn run(args: &StatusArgs) -> Result<(), Failure> {
     let deadline = Instant::now() + args.wait.unwrap_or_default();
     let found = loop {
         let found = stores.find().await;
-        let is_final = found.as_ref().is_ok_and(|found| obstacle(found).is_none() || summary(found).has_diverged());
-        if is_final || Instant::now() >= deadline {
+        if found.as_ref().is_ok_and(|found| obstacle(found).is_none()) || Instant::now() >= deadline {
             break found?;
         }
         sleep(POLL).await;
@@ -91,8 +90,10 @@ fn text(found: &Found<'_>) -> String {
     if !record.is_promoted() {
         let revision = if record.role == Role::Standby { status.revision } else { report.standby_revision };
         line("Revision", revision.to_string());
-        let lag =
-            summary.lag.map(|lag| format!("{} revisions, at most {}", summary.lag_revisions, gotext::duration(lag)));
+        let lag = summary.lag.map(gotext::duration).map(|lag| match is_followed(status) {
+            true => format!("{} revisions, at most {lag}", summary.lag_revisions),
+            false => format!("at most {lag}"),
+        });
         line("Lag", lag.unwrap_or_else(|| "not known yet".to_owned()));
         let comparison = report.comparison.as_ref().map(|it| match &it.difference {
             None => format!("{} keys were equal at revision {}, {} ago", it.keys, it.revision, ago(it.at_ms)),

@@ -152,3 +152,18 @@ async fn a_follower_that_has_lost_the_source_gives_way_to_one_that_has_not() {
     spare.source.shows("put /a 1", "OK");
     spare.wait_until_equal();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_source_that_was_rolled_back_is_noticed_before_its_new_writes_are_replayed() {
+    let (mut first, _second, replication) = two_clusters(&[]).await;
+    let Replication { source, standby, .. } = &replication;
+    source.ctl("put /lost 1");
+    replication.follow("").end(Signal::TERM);
+    first.kill(0);
+    std::fs::remove_dir_all(first.data_dir(0)).unwrap();
+    first.start_member(0).await;
+    source.ctl("put /new 1");
+    source.ctl("put /newer 1");
+    assert_contains(&fails(&replication.command("standby follow --compare-interval=0s")), "differs from its source");
+    assert_eq!(standby.ctl("get / --prefix"), "/lost\n1\n");
+}

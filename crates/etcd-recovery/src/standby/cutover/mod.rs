@@ -251,6 +251,11 @@ impl<R: Remote> Cutover<'_, R> {
         };
         let mut open = Some(self.in_time("the standby was catching up with the source", catch_up).await?);
 
+        // The fence of a prefix is hard to lift once an abort has finished.
+        let current = pair.persist(self.terms.timeout, async || pair.record().await).await?;
+        if (current.epoch, current.phase) != (record.epoch, Phase::Fencing) {
+            return Err(Refusal::Superseded.into());
+        }
         let fenced_at = pair.clock.now();
         if self.terms.fences {
             self.in_time("fencing the source", async || fence::raise(pair, record).await).await?;
@@ -413,11 +418,8 @@ async fn abort_epoch<R: Remote>(pair: &Pair<R>, epoch: Option<u64>) -> Result<bo
             Phase::Copying { .. } | Phase::Following if record.prefix.is_empty() => {
                 return fence::lift(pair, &record).await;
             }
-            // A revoked permission looks like the work of an operator, unless this run has revoked it, or none is left.
-            Phase::Following
-                if epoch.is_some()
-                    || (!record.cutovers.is_empty() && !fence::is_prefix_open(pair, &record.prefix).await?) =>
-            {
+            // Only this run can know that it has revoked the permissions, and not an operator or another standby.
+            Phase::Following if epoch.is_some() => {
                 checks::check_peer(pair, &record).await?;
                 return fence::lift(pair, &record).await;
             }

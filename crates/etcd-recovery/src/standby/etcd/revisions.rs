@@ -70,14 +70,23 @@ async fn command_for(etcd: &impl Remote, revision: &Revision) -> Result<Command,
     let count =
         async |range| Ok(etcd.range(&RangeRequest { range, count_only: true, ..RangeRequest::default() }).await?.count);
     let mut success = Vec::new();
+    let mut later_puts = puts.clone();
+    let mut deletes_own_put = false;
     let continues_deletion =
         |one: &KeyValue, next: &KeyValue| one.version == 0 && next.version == 0 && one.key < next.key;
     for run in changes.chunk_by(continues_deletion) {
         if run[0].version == 0 {
-            success.extend(deletions(run, &puts, &count).await?.into_iter().map(delete));
+            deletes_own_put |= run.iter().any(|it| puts.contains(&it.key) && !later_puts.contains(&it.key));
+            success.extend(deletions(run, &puts, &later_puts, &count).await?.into_iter().map(delete));
         } else {
+            later_puts.remove(&run[0].key);
             success.push(operation(&run[0]));
         }
+    }
+    // etcd lets a transaction delete a key that it has put only if the two operations are in nested transactions.
+    if deletes_own_put {
+        let nest = |operation| RequestOp::Txn(TxnRequest { success: vec![operation], ..TxnRequest::default() });
+        success = success.into_iter().map(nest).collect();
     }
     Ok(Command::Txn(TxnRequest { compare, success, failure: Vec::new() }))
 }
@@ -121,15 +130,16 @@ async fn revoked_lease(etcd: &impl Remote, changes: &[KeyValue]) -> Result<Optio
     Ok(attached.iter().eq(changes.iter().map(|change| &change.key)).then_some(id))
 }
 
-/// Few ranges that have exactly these keys, which are sorted. `puts` are the keys that the same revision puts, and `count`
-/// counts the keys before that revision.
+/// Few ranges that have exactly these keys, which are sorted. `puts` are the keys that the same revision puts, and
+/// `later_puts` those that it puts after these deletions. `count` counts the keys before that revision.
 async fn deletions(
     keys: &[KeyValue],
     puts: &BTreeSet<&Bytes>,
+    later_puts: &BTreeSet<&Bytes>,
     count: &impl AsyncFn(KeyRange) -> Result<i64, CallError>,
 ) -> Result<Vec<KeyRange>, CallError> {
-    // A transaction can delete and put the same key only with a range that has no end, so the source has used one too.
-    let (mut keys, tail) = keys.split_at(keys.iter().position(|it| puts.contains(&it.key)).unwrap_or(keys.len()));
+    // A transaction can put a key that it has deleted only if the range has no end, so the source has used such a range.
+    let (mut keys, tail) = keys.split_at(keys.iter().position(|it| later_puts.contains(&it.key)).unwrap_or(keys.len()));
     let range_of =
         |keys: &[KeyValue]| KeyRange { key: keys[0].key.clone(), range_end: scope::after(&keys[keys.len() - 1].key) };
     let mut ranges = Vec::new();
@@ -160,16 +170,19 @@ mod tests {
 
     use super::*;
 
-    /// Each character is a key. A range is shown as its first and its last key.
+    /// Each character is a key. A key is put before the deletions, unless it is written in upper case. A range is shown as its first and its last key.
     fn ranges(existing: &str, deleted: &str, put: &str) -> Vec<String> {
         let key = |byte: u8| Bytes::from(vec![byte]);
         let deleted: Vec<KeyValue> =
             deleted.bytes().map(|it| KeyValue { key: key(it), ..KeyValue::default() }).collect();
-        let put: Vec<Bytes> = put.bytes().map(key).collect();
+        let later: Vec<Bytes> = put.bytes().filter(u8::is_ascii_uppercase).map(|it| key(it + 32)).collect();
+        let put: Vec<Bytes> = put.to_lowercase().bytes().map(key).collect();
         let count = async |range: KeyRange| {
             Ok(existing.bytes().map(key).filter(|it| range.key <= it && it < &range.range_end).count() as i64)
         };
-        let ranges = deletions(&deleted, &put.iter().collect(), &count).now_or_never().and_then(Result::ok);
+        let ranges = deletions(&deleted, &put.iter().collect(), &later.iter().collect(), &count)
+            .now_or_never()
+            .and_then(Result::ok);
         let shown = |range: KeyRange| format!("{}-{}", range.key.escape_ascii(), range.range_end[..1].escape_ascii());
         ranges.into_iter().flatten().map(shown).collect()
     }
@@ -179,6 +192,7 @@ mod tests {
         assert_eq!(ranges("abcdef", "abdef", ""), ["a-b", "d-f"]);
         assert_eq!(ranges("abc", "abc", "z"), ["a-c"]);
         assert_eq!(ranges("abde", "abde", "c"), ["a-b", "d-e"]);
-        assert_eq!(ranges("abcde", "acde", "d"), ["a-a", "c-c", "d-\\x00"]);
+        assert_eq!(ranges("ayz", "k", "k"), ["k-k"]);
+        assert_eq!(ranges("abcde", "acde", "D"), ["a-a", "c-c", "d-\\x00"]);
     }
 }
