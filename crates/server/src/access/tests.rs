@@ -37,6 +37,7 @@ fn the_administration_is_roots() {
             && !["AuthStatus", "Authenticate", "UserGet", "RoleGet"].contains(&names.1)
             || names.0 == "etcdserverpb.Cluster" && names.1 != "MemberList"
             || names.0 == "etcdserverpb.Maintenance" && !["Status", "Alarm"].contains(&names.1)
+            || names.0 == "kontiki.Standby"
             || names.1 == "Compact";
         assert_eq!(rule(info.method) == Rule::Root, administration, "{}", info.path);
     }
