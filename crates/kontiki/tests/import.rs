@@ -131,7 +131,7 @@ async fn a_data_directory_is_made_for_a_member_that_is_started_later() {
 async fn a_target_that_cannot_be_a_standby_is_followed_by_repeated_copies() {
     let (source, target) = (Cluster::start(1, &[]).await, Cluster::start(1, &[]).await);
     ctl(&source, &["put", "deleted", "x"]);
-    ctl(&target, &["put", "stranger", "x"]);
+    ctl(&target, &["put", "extra", "x"]);
     let (from, to) = (format!("--from={}", source.client_url(0)), format!("--to={}", target.client_url(0)));
     let log = target.directory().join("import.log");
     let mut import = Process::with_log(kontiki().args(["import", &from, &to, "--follow", "--force"]), &log);

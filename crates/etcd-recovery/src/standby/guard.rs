@@ -16,7 +16,7 @@ const REFUSALS_MAX: u32 = 5;
 /// Returns false if the record has been replaced meanwhile.
 pub(super) async fn guard_former_source<R: Remote>(pair: &Pair<R>, progress: &Progress, record: &Record) -> bool {
     let Phase::Promoted { revision, forced: false } = record.phase else { return true };
-    // A Kontiki refuses reads by itself.
+    // A Kontiki source that has been replaced refuses reads.
     if pair.role != Role::Standby || !record.prefix.is_empty() || matches!(pair.source_status().await, Ok(Some(_))) {
         return true;
     }

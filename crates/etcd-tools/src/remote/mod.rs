@@ -317,7 +317,7 @@ impl Remote for GrpcRemote {
 
     async fn snapshot(&self) -> Result<Self::Snapshot, CallError> {
         let request = async |at: &Connection| {
-            // A Kontiki member catches up by itself, and may be refusing reads.
+            // A Kontiki member catches up before a snapshot anyway, and may be refusing reads.
             if !self.is_kontiki() {
                 catch_up(at).await?;
             }

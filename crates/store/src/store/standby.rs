@@ -117,7 +117,7 @@ impl Store {
 
     async fn propose_standby(&self, command: StandbyCommand) -> Result<Result<(), Refusal>, StoreError> {
         let parts = &*self.0;
-        // No alarm is raised, so replication continues by itself when there is room again.
+        // No alarm is raised, so replication continues automatically when there is room again.
         let cost = command.cost();
         if cost > 0 && (parts.link.counters.low_space.load(Relaxed) || self.exceeds_quota(cost)) {
             return Err(OperationError::NoSpace.into());
