@@ -12,7 +12,7 @@ test("the console has the runbook of every finding that members report", () => {
   const [table] = source("health/src/runbooks.rs").split("pub mod sharded");
   const constants = Object.fromEntries([...table.matchAll(/const (\w+): &str = "(.+)";/g)].map(([, name, page]) => [name, page]));
   const rows = [...table.matchAll(/\("([a-z-]+)", "?([^")]+)"?\),/g)].map(([, id, page]) => [id, constants[page] ?? page]);
-  const findings = ["alarms", "duties", "judge", "tenants"].map(name => source(`etcd-health/src/${name}.rs`)).join("");
+  const findings = ["alarms", "duties", "judge", "standby", "tenants"].map(name => source(`etcd-health/src/${name}.rs`)).join("");
   const reported = rows.filter(([id]) => id === "cannot-check" || findings.includes(`"${id}"`));
   assert.deepEqual(RUNBOOKS, Object.fromEntries(reported));
 });
