@@ -8,6 +8,10 @@ use crate::standby::is_fence;
 pub const FREE_SPACE: &str = "free up space (`kontiki ctl del`, `compaction` and `defrag`) or raise \
                           --quota-backend-bytes, then run `kontiki ctl alarm disarm`";
 
+pub(crate) fn is_cutover_fence(alarm: &AlarmMember) -> bool {
+    alarm.alarm() == AlarmType::Corrupt && is_fence(alarm.member_id)
+}
+
 /// `is_listed` is false if `members` are only those that have answered.
 pub fn finding(alarm: &AlarmMember, members: &[Member], is_listed: bool) -> Option<Finding> {
     let member = members.iter().find(|member| member.id == alarm.member_id);
@@ -20,7 +24,7 @@ pub fn finding(alarm: &AlarmMember, members: &[Member], is_listed: bool) -> Opti
             format!("NOSPACE alarm on {name}: the cluster accepts only reads and deletes"),
             FREE_SPACE,
         ),
-        AlarmType::Corrupt if is_fence(alarm.member_id) => Finding::problem(
+        AlarmType::Corrupt if is_cutover_fence(alarm) => Finding::problem(
             "cutover-fence",
             "a cutover to a standby has fenced this cluster with a CORRUPT alarm. Its data is not corrupt".to_owned(),
             "run `kontiki standby status` for the standby. If it has been promoted, use it instead. Otherwise, run \

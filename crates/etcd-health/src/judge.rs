@@ -617,7 +617,10 @@ fn alarms(facts: &Facts, members: &[Member], findings: &mut Vec<Finding>) {
     match &facts.alarms {
         Ok(raised) => {
             let is_listed = facts.members.as_ref().is_ok_and(|listed| listed == members);
-            findings.extend(raised.iter().filter_map(|alarm| alarms::finding(alarm, members, is_listed)));
+            // A cutover can leave several alarms, which are one fence to the operator.
+            let (fences, others): (Vec<_>, Vec<_>) = raised.iter().partition(|alarm| alarms::is_cutover_fence(alarm));
+            let reported = fences.into_iter().take(1).chain(others);
+            findings.extend(reported.filter_map(|alarm| alarms::finding(alarm, members, is_listed)));
         }
         Err(why) => {
             findings.push(Finding::unknown(Subject::Alarms, format!("cannot read the alarms: {why}"), way_out(why)));

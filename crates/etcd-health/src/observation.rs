@@ -39,15 +39,19 @@ pub fn observation(members: &[Sighting<'_>], is_listed: bool, facts: &Facts, fin
         let name = if member.name.is_empty() { format!("member {:x}", member.id) } else { member.name.clone() };
         kontiki_health::Member { name, condition }
     };
+    // A store that its standby has replaced refuses reads, which says nothing about its quorum.
+    let is_fenced = findings.iter().any(|finding| finding.id == "cutover-fence");
+    let is_confirmed = match &facts.quorum {
+        Ok(()) => Some(true),
+        Err(trouble) if is_fenced || trouble.is_on_this_side() => None,
+        Err(_) => Some(false),
+    };
     let group = Group {
         voters: (0..members.len()).filter(|place| !members[*place].0.is_learner).collect(),
         removed_voters: 0,
         // The other tenants do not need the default tenant's quorum.
         is_vital: false,
-        is_confirmed: facts
-            .quorum
-            .as_ref()
-            .map_or_else(|trouble| (!trouble.is_on_this_side()).then_some(false), |()| Some(true)),
+        is_confirmed,
     };
     let trouble = |finding: &Finding| kontiki_health::Trouble {
         stops_writes: matches!(finding.id, "alarm-nospace" | "alarm-corrupt" | "cutover-fence"),

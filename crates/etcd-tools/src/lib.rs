@@ -17,6 +17,7 @@ pub mod export;
 mod health;
 pub mod import;
 mod new_member;
+mod password;
 pub mod recover;
 mod remote;
 mod restore_target;

@@ -1,5 +1,9 @@
 //! Why following or a cutover has failed.
 
+use std::io;
+use std::process::ExitStatus;
+use std::time::Duration;
+
 use kontiki_kv::standby::{Record, Refusal};
 
 use super::remote::CallError;
@@ -15,6 +19,17 @@ impl std::fmt::Display for Side {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(if *self == Side::Source { "the source (--from)" } else { "the standby (--to)" })
     }
+}
+
+/// Why the operator's command for switching the clients has failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum HookError {
+    #[error("cannot start a shell: {0}")]
+    NotStarted(io::ErrorKind),
+    #[error("{0}")]
+    Exited(ExitStatus),
+    #[error("it did not finish within {0:?}")]
+    TimedOut(Duration),
 }
 
 const START_OVER: &str = "The standby's data has been left as it is. To start over, replace the standby with an empty \
@@ -124,6 +139,12 @@ pub enum StandbyError {
     Alarm(Side, &'static str),
     #[error("{0}. To cut over regardless, stop the clients yourself, and pass --ignore-clients")]
     CannotSeeClients(&'static str),
+    #[error(
+        "etcd's /metrics does not respond in time at {}, so clients that stay there cannot be detected. If that member \
+         is down, leave it out of --from. To cut over regardless, stop the clients yourself, and pass --ignore-clients",
+        .0.join(", ")
+    )]
+    MetricsStalled(Vec<String>),
     #[error("timed out while {0}")]
     Timeout(String),
     #[error("the source's users or roles were changed during the cutover: run the command again")]
@@ -131,7 +152,7 @@ pub enum StandbyError {
     #[error("the source's fence was removed during the cutover, for example with `etcdctl alarm disarm`")]
     FenceLifted,
     #[error("the --switch command failed: {0}")]
-    Switch(String),
+    Switch(HookError),
     #[error(
         "the standby has been promoted, and may have accepted writes, so the cutover cannot be undone. To go back, \
          make the former source a standby with `kontiki standby follow`, and promote it"

@@ -27,7 +27,7 @@ mod remote;
 mod reports;
 mod scope;
 
-pub use error::{Side, StandbyError};
+pub use error::{HookError, Side, StandbyError};
 pub use follow::{Ending, FollowOptions, follow};
 pub use pair::{Notice, Pair, status_of};
 pub use remote::{Activity, CallError, Changed, Head, Remote, Snapshot, SnapshotContents, Watch, Watched};

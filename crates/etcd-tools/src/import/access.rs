@@ -3,8 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
 use kontiki_api::auth::{Permission, UserAddOptions};
 use kontiki_api::rpc::{
     AuthRoleAddRequest, AuthRoleGetRequest, AuthRoleGrantPermissionRequest, AuthRoleListRequest, AuthStatusRequest,
@@ -15,6 +13,8 @@ use kontiki_etcd_client::calls;
 use kontiki_etcd_client::messages::Refusal;
 use kontiki_etcd_client::{Connection, Context};
 use tonic::{Code, Status};
+
+use crate::password;
 
 /// The name of the user and of the role with all permissions.
 const ROOT: &str = "root";
@@ -82,7 +82,10 @@ pub async fn write(
     }
     for (name, roles) in &access.users {
         let known = passwords.get(name);
-        let password = known.cloned().map_or_else(nobodys_password, Ok)?;
+        let password = match known {
+            Some(known) => known.clone(),
+            None => password::random().map_err(|error| Failure::error(error.to_string()))?,
+        };
         let options = Some(UserAddOptions { no_password: false });
         let request = AuthUserAddRequest { name: name.clone(), password, options, hashed_password: String::new() };
         target.read(async |to| exists(to.auth().user_add(request.clone()).await.map(|_| ()))).await?;
@@ -109,12 +112,4 @@ fn exists(outcome: Result<(), Status>) -> Result<(), Status> {
         Err(status) if matches!(Refusal::of(&status), Some(Refusal::UserExists | Refusal::RoleExists)) => Ok(()),
         outcome => outcome,
     }
-}
-
-/// A random password that is not stored anywhere.
-fn nobodys_password() -> Result<String, Failure> {
-    let mut bytes = [0; 24];
-    getrandom::fill(&mut bytes)
-        .map_err(|error| Failure::error(format!("cannot generate a random password: {error}")))?;
-    Ok(BASE64_STANDARD.encode(bytes))
 }

@@ -73,7 +73,8 @@ pub async fn import(args: &ImportArgs, pair: &Pair<GrpcRemote>, endpoints: &[Str
     let terms = Terms { timeout: CATCH_UP_MAX, ignores_clients: true, fences: false };
     let revision =
         cutover::promote(pair, terms, async || Ok(())).await.map_err(|failed| failure(failed.error))?.revision;
-    let (source, target) = (args.source()?, args.standby(endpoints)?);
+    let source = args.source()?;
+    let target = args.standby(endpoints)?;
     let source_sum = sum::of(Pages::with_prefix(&source, revision, prefix)).await?;
     let target_sum = sum::of(Pages::new(&target, revision)).await?;
     let at_target = |error| failure(StandbyError::Call(Side::Standby, error));

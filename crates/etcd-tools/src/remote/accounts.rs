@@ -12,6 +12,7 @@ use tonic::Status;
 
 use super::link::Link;
 use crate::etcd::{load, save};
+use crate::password;
 
 pub async fn status(link: &Link) -> Result<Option<(bool, u64)>, CallError> {
     match link.call(async |at| at.auth().auth_status(rpc::AuthStatusRequest {}).await).await {
@@ -85,7 +86,10 @@ async fn send(to: &Connection, change: &AuthCommand) -> Result<(), Status> {
         AuthCommand::Disable => auth.auth_disable(rpc::AuthDisableRequest {}).await.map(drop),
         AuthCommand::UserAdd { name, password: hash } => {
             // etcd takes no hash for a new user, so the user has an unknown password for a moment.
-            let password = if hash.is_some() { random_password()? } else { String::new() };
+            let password = match hash {
+                Some(_) => password::random().map_err(|error| Status::internal(error.to_string()))?,
+                None => String::new(),
+            };
             let options = Some(UserAddOptions { no_password: hash.is_none() });
             let hashed_password = String::new();
             auth.user_add(rpc::AuthUserAddRequest { name: name.clone(), password, options, hashed_password }).await?;
@@ -122,10 +126,4 @@ async fn set_hash(to: &Connection, name: String, hash: &PasswordHash) -> Result<
     let hashed_password = BASE64_STANDARD.encode(&hash.0);
     let request = rpc::AuthUserChangePasswordRequest { name, password: String::new(), hashed_password };
     to.auth().user_change_password(request).await.map(drop)
-}
-
-fn random_password() -> Result<String, Status> {
-    let mut bytes = [0; 24];
-    getrandom::fill(&mut bytes).map_err(|error| Status::internal(format!("cannot generate a password: {error}")))?;
-    Ok(BASE64_STANDARD.encode(bytes))
 }

@@ -53,7 +53,8 @@ pub struct GrpcRemote {
 
 /// Connects to both stores. The progress of their replication is printed on standard error.
 pub async fn pair(source: Context, standby: Context) -> Result<Pair<GrpcRemote>, Failure> {
-    let (source, standby) = (GrpcRemote::new(source), GrpcRemote::new(standby));
+    let source = GrpcRemote::new(source);
+    let standby = GrpcRemote::new(standby);
     let deadline = Instant::now() + PATIENCE;
     while matches!(status_of(&standby).await, Err(CallError::Unavailable(_))) && Instant::now() < deadline {
         sleep(RETRY_PAUSE).await;

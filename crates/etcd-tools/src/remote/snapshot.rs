@@ -63,14 +63,16 @@ fn open(path: &Path, dir: &Path) -> Result<SpooledSnapshot, Error> {
             return Err(database.damaged("it ends before its integrity hash").into());
         }
         let meta = Meta::read(&database)?;
-        let (leases, accounts) = (load::leases(&database)?, load::accounts(&database)?);
+        let leases = load::leases(&database)?;
+        let accounts = load::accounts(&database)?;
         let contents =
             SnapshotContents { revision: meta.compacted.max(1), compacted: meta.compacted, leases, accounts };
         (contents, History::Etcd(database, meta))
     } else {
         let (state, _) = unpack(path, dir)?;
         let reader = state.reader();
-        let (leases, accounts) = (reader.leases()?, reader.accounts());
+        let leases = reader.leases()?;
+        let accounts = reader.accounts();
         let contents =
             SnapshotContents { revision: reader.revision(), compacted: reader.compacted(), leases, accounts };
         (contents, History::Kontiki(state))

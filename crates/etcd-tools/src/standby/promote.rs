@@ -7,7 +7,7 @@ use kontiki_cli::Failure;
 use kontiki_cli::output::{gotext, print_text};
 use kontiki_etcd_client::session::asked_to_end;
 use kontiki_etcd_recovery::standby::cutover::{self, Aftermath, Failed, Forced, Promotion, Terms};
-use kontiki_etcd_recovery::standby::{StandbyError, is_followed};
+use kontiki_etcd_recovery::standby::{HookError, StandbyError, is_followed};
 use kontiki_kv::standby::{Phase, Role};
 
 use super::args::PromoteArgs;
@@ -88,15 +88,15 @@ async fn explain(args: &PromoteArgs, Failed { error, aftermath }: Failed) -> Fai
 }
 
 /// Runs the operator's command. Its output goes to standard error.
-async fn run_hook(command: Option<&str>, timeout: Duration) -> Result<(), String> {
+async fn run_hook(command: Option<&str>, timeout: Duration) -> Result<(), HookError> {
     let Some(command) = command else { return Ok(()) };
     let mut shell = tokio::process::Command::new("sh");
     shell.arg("-c").arg(command).stdin(Stdio::null()).stdout(std::io::stderr()).kill_on_drop(true);
     match tokio::time::timeout(timeout, shell.status()).await {
         Ok(Ok(status)) if status.success() => Ok(()),
-        Ok(Ok(status)) => Err(status.to_string()),
-        Ok(Err(error)) => Err(format!("cannot start a shell: {error}")),
-        Err(_) => Err(format!("it has not finished within {timeout:?}")),
+        Ok(Ok(status)) => Err(HookError::Exited(status)),
+        Ok(Err(error)) => Err(HookError::NotStarted(error.kind())),
+        Err(_) => Err(HookError::TimedOut(timeout)),
     }
 }
 

@@ -46,6 +46,9 @@ async fn a_cutover_under_load_loses_no_acknowledged_write_and_can_be_reversed() 
         let read = RangeRequest { key: "/leased".into(), ..RangeRequest::default() };
         assert_contains(first.kv(member).range(read).await.unwrap_err().message(), "replaced by its standby");
     }
+    let health = attempt(&old.command("ctl status")).unwrap_err();
+    assert_contains(&health, "Writes are being rejected. A cutover to a standby has fenced this cluster");
+    assert_eq!(health.matches("PROBLEM").count(), 1, "{health}");
     assert_contains(&fails(&forth.command("standby abort")), "cannot be undone");
     assert_contains(&new.ctl(&format!("lease keep-alive {lease} --once")), "TTL(300)");
     new.ctl("put /new 1");
@@ -178,4 +181,17 @@ async fn nobody_goes_on_waiting_at_a_replaced_source_unnoticed() {
         let status: serde_json::Value = serde_json::from_str(output.lines().next().unwrap()).unwrap();
         if status["lagMilliseconds"].as_u64() > Some(6_000) { Ok(()) } else { Err(output) }
     });
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_checks_say_at_once_that_they_are_waiting_for_the_source() {
+    let (mut first, second) = (Cluster::start(1, &[]).await, Cluster::start(1, &[]).await);
+    let replication = Replication::new(&Store::of(&first), &Store::of(&second));
+    let _follower = replication.follow("");
+    first.kill(0);
+    let log = replication.directory.path().join("check");
+    let mut check = Process::with_log(kontiki().args(replication.command("standby promote --check")), &log);
+    until("the command says that it retries", || std::fs::read_to_string(&log).unwrap().contains("retrying"));
+    first.start_member(0).await;
+    assert!(check.ended().success());
 }

@@ -123,3 +123,23 @@ async fn a_full_standby_reports_it_and_continues_once_it_has_room() {
     succeeds(&home.command("tenant set small --quota=64MiB"));
     replication.wait_until_equal();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_standby_that_is_full_of_history_drops_it_to_resynchronize() {
+    let (first, second) = (Cluster::start(1, &[]).await, Cluster::start(1, &[]).await);
+    let source = Store::of(&first);
+    let replication = Replication::new(&source, &Store::of(&second).new_tenant("small", "--quota=2MiB"));
+    let write_versions = |keys: &[&str]| {
+        for key in keys {
+            source.ctl(&format!("put {key} {}", "v".repeat(100_000)));
+        }
+    };
+    write_versions(&["/old"; 16]);
+    replication.follow("").end(Signal::TERM);
+    write_versions(&["/1", "/2", "/3", "/4", "/5", "/6", "/7"]);
+    source.ctl("compact 24");
+
+    let _follower = replication.start_follower("");
+    replication.wait_until_equal();
+    assert_contains(&std::fs::read_to_string(replication.log()).unwrap(), "needs room");
+}

@@ -72,3 +72,17 @@ async fn a_prefix_is_imported_once_into_a_new_tenant() {
     }
     assert_contains(&fails(&import), "already has keys");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_abort_does_not_lift_the_fence_of_another_standby() {
+    let (first, second) = (Cluster::start(1, &[]).await, Cluster::start(1, &[]).await);
+    let (source, _) = shared(&first);
+    let into = |tenant| Replication::new(&source, &Store::of(&second).new_tenant(tenant, "").as_user("root:secret"));
+    let (abandoned, chosen) = (into("abandoned"), into("chosen"));
+    let _followers = (abandoned.follow("--prefix=/a/"), chosen.follow("--prefix=/a/"));
+    assert_contains(&fails(&abandoned.command("standby promote --switch=false")), "aborted");
+    chosen.promote("");
+
+    assert_contains(&succeeds(&abandoned.command("standby abort")), "No cutover is in progress");
+    assert_contains(&source.as_user("a:word").refuses("put /a/key 2"), "permission denied");
+}

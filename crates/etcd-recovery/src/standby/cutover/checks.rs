@@ -15,19 +15,12 @@ use crate::standby::{etcd, fence, scope};
 
 /// A comparison is repeated this often if a compaction interrupts it.
 const COMPARISONS_MAX: usize = 3;
-
-/// A standby that is ready for a cutover.
-#[derive(Clone, Copy, Debug)]
-pub struct Checked {
-    /// The revision at which both sides were compared.
-    pub revision: i64,
-    pub keys: u64,
-    pub(super) epoch: u64,
-}
+/// A busy etcd can be slow to serve its metrics, so a member counts as stalled only after this many attempts.
+const METRICS_ATTEMPTS: usize = 3;
 
 /// Checks that the standby can take over, warns about what the fence will do, and brings the standby's users and leases
-/// up to date.
-pub async fn check<R: Remote>(pair: &Pair<R>, terms: Terms) -> Result<Checked, StandbyError> {
+/// up to date. Returns the epoch of the record that it has checked.
+pub async fn check<R: Remote>(pair: &Pair<R>, terms: Terms) -> Result<u64, StandbyError> {
     let record = pair.persist(PATIENCE, async || pair.record().await).await?;
     match record.phase {
         Phase::Following => {}
@@ -41,7 +34,14 @@ pub async fn check<R: Remote>(pair: &Pair<R>, terms: Terms) -> Result<Checked, S
         check_alarms(pair).await?;
         if terms.fences { fence::check_no_other(pair, &record).await } else { Ok(()) }
     };
-    pair.persist(PATIENCE, first_checks).await?;
+    match first_checks().await {
+        // This is the first contact with the source, so the cause may be a mistake in the flags.
+        Err(error) if error.is_transient() => {
+            pair.warn(format!("{error}; retrying for up to {PATIENCE:?}"));
+            pair.persist(PATIENCE, first_checks).await?;
+        }
+        result => result?,
+    }
     let compared = compare_all(pair, &record).await;
     if let Err(error) = &compared {
         drop(record_difference(pair, error).await); // the follower's next comparison finds it too
@@ -63,7 +63,7 @@ pub async fn check<R: Remote>(pair: &Pair<R>, terms: Terms) -> Result<Checked, S
     } else if terms.fences {
         pair.persist(PATIENCE, async || check_prefix_fence(pair, &record, terms).await).await?;
     }
-    Ok(Checked { revision, keys, epoch: record.epoch })
+    Ok(record.epoch)
 }
 
 /// Checks that the flags name the cluster that the record is about.
@@ -114,12 +114,15 @@ async fn check_alarm_fence<R: Remote>(pair: &Pair<R>, terms: Terms) -> Result<()
     if pair.source.is_kontiki() || terms.ignores_clients {
         return Ok(());
     }
-    let activity = pair.source.activity().await;
+    let mut activity = pair.source.activity().await;
+    for _ in 1..METRICS_ATTEMPTS {
+        if activity.stalled.is_empty() {
+            break;
+        }
+        activity = pair.source.activity().await;
+    }
     if !activity.stalled.is_empty() {
-        return Err(StandbyError::CannotSeeClients(
-            "a member in --from does not respond to /metrics in time, so its remaining clients cannot be detected. If \
-             its machine is down, leave it out of --from",
-        ));
+        return Err(StandbyError::MetricsStalled(activity.stalled));
     }
     if activity.members == 0 {
         return Err(StandbyError::CannotSeeClients(

@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use kontiki_kv::standby::{Action, Fence, Phase, Record, Refusal, Role};
 
-pub use self::checks::{Checked, check};
+pub use self::checks::check;
 pub use self::forced::{Forced, force};
 use super::changes::Changes;
 use super::compare::compare_counts;
-use super::error::StandbyError;
+use super::error::{HookError, StandbyError};
 use super::follow::LOOK_EVERY;
 use super::mirror;
 use super::pair::Pair;
@@ -86,7 +86,7 @@ pub struct Failed {
 pub async fn promote<R: Remote>(
     pair: &Pair<R>,
     terms: Terms,
-    switch: impl AsyncFn() -> Result<(), String>,
+    switch: impl AsyncFn() -> Result<(), HookError>,
 ) -> Result<Promotion, Failed> {
     let record = begin(pair, terms).await.map_err(|error| Failed { error, aftermath: Aftermath::NotBegun })?;
     let mut cutover = Cutover { pair, terms, record, fenced_at: None, has_switched: false };
@@ -149,7 +149,7 @@ async fn begin<R: Remote>(pair: &Pair<R>, terms: Terms) -> Result<Record, Standb
         }
         return Ok(record);
     }
-    let Checked { epoch: former, .. } = check(pair, terms).await?;
+    let former = check(pair, terms).await?;
     let epoch = pair.new_epoch();
     let begun =
         pair.persist(PATIENCE, async || pair.apply(former, Action::BeginCutover { next_epoch: epoch }).await).await;
@@ -172,7 +172,7 @@ struct Cutover<'c, R> {
 
 impl<R: Remote> Cutover<'_, R> {
     /// Returns the revision of the promotion.
-    async fn run(&mut self, switch: &impl AsyncFn() -> Result<(), String>) -> Result<i64, StandbyError> {
+    async fn run(&mut self, switch: &impl AsyncFn() -> Result<(), HookError>) -> Result<i64, StandbyError> {
         let pair = self.pair;
         match self.record.phase {
             Phase::Promoted { revision, forced } => {
@@ -231,7 +231,8 @@ impl<R: Remote> Cutover<'_, R> {
     }
 
     async fn fence_and_drain(&mut self) -> Result<(), StandbyError> {
-        let (pair, record) = (self.pair, &self.record);
+        let pair = self.pair;
+        let record = &self.record;
         // The follower closes its watch meanwhile, which would otherwise count as a client.
         pair.sleep(2 * LOOK_EVERY).await;
         // The watch stays open for the drain, because etcd starts a new one with a delay.
@@ -281,7 +282,8 @@ impl<R: Remote> Cutover<'_, R> {
 
     /// The checks have compared all keys, and each revision since then has been checked against the one before it.
     async fn verify(&self, revision: i64) -> Result<(), StandbyError> {
-        let (pair, record) = (self.pair, &self.record);
+        let pair = self.pair;
+        let record = &self.record;
         let counts = compare_counts(pair, &record.prefix, revision);
         let leases = mirror::leases(pair, record, Ask::AllUpTo(LEASES_IN_PAUSE_MAX));
         let accounts = async {
@@ -371,7 +373,8 @@ impl<R: Remote> Cutover<'_, R> {
 
     /// A Kontiki source that was down at the end of its cutover serves reads when it comes back.
     async fn stop_reads_late(&self) {
-        let (source, fence) = (&self.pair.source, Fence::of(self.record.epoch));
+        let source = &self.pair.source;
+        let fence = Fence::of(self.record.epoch);
         if source.is_kontiki() && fence::raised(source).await.is_ok_and(|fences| fences == [fence]) {
             match fence::set(source, fence.stopping_reads(), true).await {
                 Ok(()) => self.pair.say("the former source no longer serves reads"),

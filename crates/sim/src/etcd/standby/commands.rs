@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki_etcd_recovery::standby::cutover::{self, Forced, Terms};
-use kontiki_etcd_recovery::standby::{FollowOptions, Notice, Pair, StandbyError, follow};
+use kontiki_etcd_recovery::standby::{FollowOptions, HookError, Notice, Pair, StandbyError, follow};
 use kontiki_kv::standby::Role;
 use kontiki_world::SeededEntropy;
 use tokio::sync::Notify;
@@ -106,7 +106,7 @@ impl Invocation {
         let switch = async || {
             environment.timers.sleep(environment.millis(1, 500)).await;
             if environment.has_faults.get() && environment.one_in(8) {
-                return Err("a simulated failure".to_owned());
+                return Err(HookError::TimedOut(terms.timeout));
             }
             match pair.role {
                 Role::SourceOfEtcd => environment.is_etcd_isolated.set(false),
