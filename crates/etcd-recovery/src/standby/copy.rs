@@ -63,11 +63,9 @@ pub(super) async fn copy<R: Remote>(pair: &Pair<R>, progress: &Progress) -> Resu
         return Err(kontiki_kv::standby::Refusal::Superseded.into());
     }
     // The users come first, so that the keys are never without their protection.
-    let wanted = scope::accounts_of(prefix, contents.accounts);
-    if !mirror::is_left_fenced(pair, &record, &wanted).await? {
-        let accounts = Action::Accounts { accounts: Some(wanted), mark };
-        pair.persist(PATIENCE, async || pair.apply(epoch, accounts.clone()).await).await?;
-    }
+    let (wanted, mark) = mirror::accounts_for_standby(pair, prefix, contents.accounts, mark).await?;
+    let accounts = Action::Accounts { accounts: Some(wanted), mark };
+    pair.persist(PATIENCE, async || pair.apply(epoch, accounts.clone()).await).await?;
 
     let mut writer = Writer::new(pair, progress, epoch, revision, head);
     let mut current = Revision { revision: revision + 1, changes: deletions };

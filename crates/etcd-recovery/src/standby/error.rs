@@ -123,8 +123,8 @@ pub enum StandbyError {
     )]
     SourceIsFenced,
     #[error(
-        "no permission within the prefix is left in the source, perhaps because of an aborted cutover, so users and roles \
-         are not being replicated. Unless another standby has been promoted, grant the permissions again in the source"
+        "the source has no permission left within the prefix, so a cutover may have fenced it. If another standby has \
+         been promoted, this one is stale. Otherwise, grant the permissions again in the source, or delete their roles"
     )]
     PrefixIsFenced,
     #[error("the standby needs room for {0} more bytes to resynchronize: raise its quota, or free disk space")]

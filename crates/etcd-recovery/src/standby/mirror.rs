@@ -93,17 +93,32 @@ pub(super) async fn accounts_mark<R: Remote>(pair: &Pair<R>) -> Result<u64, Stan
     Ok(u64::from_be_bytes(*hash.finalize().first_chunk().expect("a digest has 32 bytes")))
 }
 
-/// True if the fence of an aborted cutover may have arrived late, and taken all permissions from these accounts of a
-/// prefix. The standby's copy of the permissions is then the last one.
-pub(super) async fn is_left_fenced<R: Remote>(
+/// What the record has in place of a mark while the prefix is fenced. It tells later rounds about the fence, so that they
+/// need not download the source's users again.
+fn fenced_mark(mark: u64) -> u64 {
+    !mark
+}
+
+/// The part of the source's users and roles that the standby gets, and the mark to store with them.
+///
+/// A source without any permission within the prefix may have been fenced by another standby, or by a late request of an
+/// aborted cutover. That cannot be told from an operator's change. So the standby keeps its permissions, which may be
+/// the last copy, and takes all other changes.
+pub(super) async fn accounts_for_standby<R: Remote>(
     pair: &Pair<R>,
-    record: &Record,
-    wanted: &Accounts,
-) -> Result<bool, StandbyError> {
-    if record.prefix.is_empty() || record.cutovers.is_empty() || scope::has_permissions(wanted) {
-        return Ok(false);
+    prefix: &[u8],
+    all: Accounts,
+    mark: u64,
+) -> Result<(Accounts, u64), StandbyError> {
+    let wanted = scope::accounts_of(prefix, all.clone());
+    if prefix.is_empty() || pair.is_import || scope::has_permissions(&wanted) {
+        return Ok((wanted, mark));
     }
-    Ok(scope::has_permissions(&accounts_of(&pair.standby).await.map_err(StandbyError::at_standby)?))
+    let own = accounts_of(&pair.standby).await.map_err(StandbyError::at_standby)?;
+    let kept = scope::accounts_of(prefix, scope::with_permissions_of(&own, all));
+    // No fence deletes a role, so nothing is kept once the operator has deleted them.
+    let mark = if scope::has_permissions(&kept) { fenced_mark(mark) } else { mark };
+    Ok((kept, mark))
 }
 
 /// Gives the standby the source's users and roles, unless `known` is their mark.
@@ -116,15 +131,17 @@ pub(super) async fn accounts<R: Remote>(
     if known == Some(mark) {
         return Ok(());
     }
-    let wanted = scope::accounts_of(&record.prefix, accounts_of(&pair.source).await.map_err(StandbyError::at_source)?);
-    if is_left_fenced(pair, record, &wanted).await? {
+    if known == Some(fenced_mark(mark)) {
         return Err(StandbyError::PrefixIsFenced);
     }
+    let all = accounts_of(&pair.source).await.map_err(StandbyError::at_source)?;
+    let (wanted, stored_mark) = accounts_for_standby(pair, &record.prefix, all, mark).await?;
     let accounts = match pair.role {
         Role::Standby => Some(wanted),
         Role::SourceOfEtcd => etcd::set_accounts(&pair.standby, &wanted).await.map(|()| None)?,
     };
-    pair.apply(record.epoch, Action::Accounts { accounts, mark }).await
+    pair.apply(record.epoch, Action::Accounts { accounts, mark: stored_mark }).await?;
+    if stored_mark == mark { Ok(()) } else { Err(StandbyError::PrefixIsFenced) }
 }
 
 /// Compacts the standby as far as the source has been compacted. `known` is the result of the last call, or 1.

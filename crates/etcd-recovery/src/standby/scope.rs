@@ -1,5 +1,7 @@
 //! The part of a source that belongs to a prefix.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use kontiki_kv::{Accounts, KeyRange, Permission, ROOT};
 
@@ -53,6 +55,18 @@ pub fn accounts_of(prefix: &[u8], mut accounts: Accounts) -> Accounts {
 /// True if these accounts of a prefix have a permission that a fence would revoke.
 pub fn has_permissions(accounts: &Accounts) -> bool {
     accounts.roles.iter().any(|(name, permissions)| name != ROOT && !permissions.is_empty())
+}
+
+/// These accounts, in which each role that `other` has too gets the permissions that it has there.
+pub fn with_permissions_of(other: &Accounts, mut accounts: Accounts) -> Accounts {
+    let other: BTreeMap<&String, &Vec<Permission>> =
+        other.roles.iter().map(|(name, granted)| (name, granted)).collect();
+    for (name, permissions) in accounts.roles.iter_mut().filter(|(name, _)| name != ROOT) {
+        if let Some(granted) = other.get(name) {
+            permissions.clone_from(granted);
+        }
+    }
+    accounts
 }
 
 /// The roles that can use keys with the prefix through a permission that reaches beyond it.

@@ -1,7 +1,7 @@
 //! One customer of a shared store.
 
-use super::{Replication, Store, assert_contains, fails, succeeds};
-use crate::support::Cluster;
+use super::{Replication, Store, assert_contains, attempt, fails, succeeds};
+use crate::support::{Cluster, eventually};
 
 /// Creates the customers `a` and `b`, and returns the store as root and the lease of `b`.
 fn shared(cluster: &Cluster) -> (Store, String) {
@@ -74,15 +74,25 @@ async fn a_prefix_is_imported_once_into_a_new_tenant() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_abort_does_not_lift_the_fence_of_another_standby() {
+async fn a_second_standby_of_a_prefix_reports_the_fence_and_does_not_lift_it() {
     let (first, second) = (Cluster::start(1, &[]).await, Cluster::start(1, &[]).await);
     let (source, _) = shared(&first);
     let into = |tenant| Replication::new(&source, &Store::of(&second).new_tenant(tenant, "").as_user("root:secret"));
-    let (abandoned, chosen) = (into("abandoned"), into("chosen"));
-    let _followers = (abandoned.follow("--prefix=/a/"), chosen.follow("--prefix=/a/"));
+    let (abandoned, unused, chosen) = (into("abandoned"), into("unused"), into("chosen"));
+    let _followers = [&abandoned, &unused, &chosen].map(|replication| replication.follow("--prefix=/a/"));
     assert_contains(&fails(&abandoned.command("standby promote --switch=false")), "aborted");
     chosen.promote("");
 
     assert_contains(&succeeds(&abandoned.command("standby abort")), "No cutover is in progress");
     assert_contains(&source.as_user("a:word").refuses("put /a/key 2"), "permission denied");
+    let status = unused.command("standby status");
+    eventually(|| attempt(&status).err().filter(|out| out.contains("may have fenced")).ok_or("it is healthy".into()));
+    assert_contains(&fails(&unused.command("standby promote --ignore-clients")), "may have fenced");
+    assert_contains(&unused.standby.as_user("a:word").ctl("get /a/key"), "/a/key");
+
+    // Users are still replicated, so that the operator can lock one out.
+    source.ctl("user delete a");
+    eventually(|| Some(unused.standby.ctl("user list")).filter(|users| users == "root\n").ok_or("a exists".into()));
+    source.ctl("role delete a");
+    eventually(|| attempt(&status));
 }
