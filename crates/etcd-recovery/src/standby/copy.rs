@@ -6,20 +6,19 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use kontiki_kv::KeyValue;
 use kontiki_kv::standby::{Action, Phase, Replay, Revision};
-use sha2::{Digest, Sha256};
 
 use super::changes::bytes_of;
 use super::error::StandbyError;
-use super::pair::{Pair, State, page_of};
+use super::gap::lost_deletions;
+use super::mirror;
+use super::pair::{Pair, State};
 use super::remote::{CallError, Remote, Snapshot};
 use super::reports::Progress;
-use super::{mirror, scope};
 
 /// How long a batch is tried again before the snapshot is given up.
-const PATIENCE: Duration = Duration::from_secs(120);
+pub(super) const PATIENCE: Duration = Duration::from_secs(120);
 /// While the standby lacks room, no snapshot is downloaded for this long. Then the source may have shrunk.
 const ROOM_RECHECK: Duration = Duration::from_secs(300);
 const SAY_EVERY: Duration = Duration::from_secs(10);
@@ -160,91 +159,4 @@ impl<'w, R: Remote> Writer<'w, R> {
         }
         Ok(())
     }
-}
-
-/// Stands for a key in memory. It is long enough that two keys never have the same one.
-type KeyHash = [u8; 16];
-
-fn hash_of(key: &[u8]) -> KeyHash {
-    *Sha256::digest(key).first_chunk().expect("a digest has 32 bytes")
-}
-
-/// The deletions that the source has made after the standby's revision, and has compacted away since. Nothing but the
-/// absence of their keys shows them.
-///
-/// This also checks that the snapshot continues the standby's history. A source that was restored from an older backup
-/// must not overwrite what may be the last copy of the newer data.
-async fn lost_deletions<R: Remote>(
-    pair: &Pair<R>,
-    snapshot: &mut R::Snapshot,
-    prefix: &Bytes,
-    revision: i64,
-    floor: i64,
-) -> Result<Vec<KeyValue>, StandbyError> {
-    let newest = newest_versions(snapshot, prefix, floor).await.map_err(StandbyError::at_source)?;
-    let mut unmatched = newest.iter().filter(|version| !version.is_deletion && version.revision <= revision).count();
-    let mut deletions = Vec::new();
-    let mut rest = scope::range_of(prefix);
-    loop {
-        let read = async || page_of(&pair.standby, &rest, 0, true).await.map_err(StandbyError::at_standby);
-        let (keys, more) = pair.persist(PATIENCE, read).await?;
-        for own in &keys {
-            let hash = hash_of(&own.key);
-            match newest.binary_search_by_key(&hash, |version| version.key).map(|at| &newest[at]) {
-                Ok(version) if version.revision > revision => {} // the copy replaces the key
-                Ok(version) if !version.is_deletion => unmatched -= usize::from(version.revision == own.mod_revision),
-                Ok(_) | Err(_) => {
-                    deletions.push(KeyValue {
-                        key: own.key.clone(),
-                        mod_revision: revision + 1,
-                        ..KeyValue::default()
-                    });
-                }
-            }
-        }
-        match keys.last() {
-            Some(last) if more => rest.key = scope::after(&last.key),
-            _ => break,
-        }
-    }
-    if unmatched > 0 {
-        let difference = format!(
-            "the source has {unmatched} keys from before that revision in versions that the standby never had, so it \
-             may have been restored from an older backup"
-        );
-        return Err(StandbyError::Diverged { revision, difference });
-    }
-    Ok(deletions)
-}
-
-#[derive(Clone, Copy)]
-struct NewestVersion {
-    key: KeyHash,
-    revision: i64,
-    is_deletion: bool,
-}
-
-/// For each key of a snapshot, its newest version up to the compacted revision. They are sorted by their hashes.
-async fn newest_versions(
-    snapshot: &mut impl Snapshot,
-    prefix: &[u8],
-    floor: i64,
-) -> Result<Vec<NewestVersion>, CallError> {
-    let mut newest = Vec::new();
-    loop {
-        let versions = snapshot.next_versions().await?;
-        for version in versions.iter().filter(|it| it.mod_revision <= floor && it.key.starts_with(prefix)) {
-            let key = hash_of(&version.key);
-            newest.push(NewestVersion { key, revision: version.mod_revision, is_deletion: version.version == 0 });
-        }
-        if versions.last().is_none_or(|last| last.mod_revision > floor) {
-            break;
-        }
-    }
-    snapshot.rewind();
-    // The sort is stable, so the newest version of each key comes first, and is the one that stays.
-    newest.reverse();
-    newest.sort_by_key(|version| version.key);
-    newest.dedup_by_key(|version| version.key);
-    Ok(newest)
 }

@@ -253,6 +253,10 @@ impl<R: Remote> Follower<'_, R> {
         let revision = self.pair.state().await?.revision;
         self.progress.replayed(revision);
         let mut changes = Changes::after(self.pair, record.epoch, &record.prefix, revision).await?;
+        // The watch notices a rolled-back source by the standby's last revision, which may belong to another customer.
+        if !record.prefix.is_empty() {
+            compare(self.pair, &record.prefix, revision, Pace::Full).await?;
+        }
         loop {
             let before = changes.replayed;
             changes.advance().await?;

@@ -6,7 +6,7 @@
 //!
 //! - A [`Pair`] is the two stores, each behind the trait [`Remote`], which the simulator also implements.
 //! - [`follow`] sets the standby up (`attach`), `copy`s a snapshot, and replays the source's `changes`. It also
-//!   `mirror`s what has no revisions, `compare`s both sides, and stores `reports`.
+//!   `mirror`s what has no revisions, `compare`s both sides, stores `reports`, and closes a `gap` in the history.
 //! - [`cutover`] raises a `fence` on the source, and promotes the standby. The follower then `guard`s the old etcd.
 //! - `etcd` writes to a standby that has only etcd's API.
 
@@ -19,6 +19,7 @@ mod error;
 mod etcd;
 mod fence;
 mod follow;
+mod gap;
 mod guard;
 mod mirror;
 mod pair;

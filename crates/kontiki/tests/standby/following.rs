@@ -167,3 +167,40 @@ async fn a_source_that_was_rolled_back_is_noticed_before_its_new_writes_are_repl
     assert_contains(&fails(&replication.command("standby follow --compare-interval=0s")), "differs from its source");
     assert_eq!(standby.ctl("get / --prefix"), "/lost\n1\n");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_source_that_is_restored_with_a_bumped_revision_does_not_erase_the_lost_writes() {
+    let (mut first, _second, replication) = two_clusters(&[]).await;
+    let Replication { source, standby, directory } = &replication;
+    source.ctl("put /saved 1");
+    let file = directory.path().join("old.db").display().to_string();
+    succeeds(&source.command(&format!("snapshot save {file}")));
+    let mut follower = replication.follow("");
+    source.ctl("put /lost 1");
+    replication.wait_until_equal();
+
+    first.kill(0);
+    std::fs::remove_dir_all(first.data_dir(0)).unwrap();
+    let mut restore =
+        ["snapshot", "restore", &file, "--bump-revision=1000", "--mark-compacted"].map(str::to_owned).to_vec();
+    let is_needed = |flag: &String| ["--name=", "--data-dir=", "--initial-"].iter().any(|it| flag.starts_with(it));
+    restore.extend(first.flags(0).into_iter().filter(is_needed));
+    succeeds(&restore);
+    first.start_member(0).await;
+    assert!(!follower.ended().success());
+    assert_contains(&std::fs::read_to_string(replication.log()).unwrap(), "restored from an older backup");
+    assert_eq!(standby.ctl("get /lost"), "/lost\n1\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn compacted_revisions_that_leave_only_deletions_do_not_pass_for_a_restore() {
+    let (_first, _second, replication) = two_clusters(&[]).await;
+    replication.source.ctl("put /kept 1");
+    replication.source.ctl("put /deleted 1");
+    replication.follow("").end(Signal::TERM);
+    for line in ["del /deleted", "put /lock 1", "del /lock", "put /lock 1", "del /lock", "compact 8"] {
+        replication.source.ctl(line);
+    }
+    let _follower = replication.start_follower("");
+    replication.wait_until_equal();
+}

@@ -1,5 +1,7 @@
 //! One customer of a shared store.
 
+use rustix::process::Signal;
+
 use super::{Replication, Store, assert_contains, attempt, fails, succeeds};
 use crate::support::{Cluster, eventually};
 
@@ -95,4 +97,23 @@ async fn a_second_standby_of_a_prefix_reports_the_fence_and_does_not_lift_it() {
     eventually(|| Some(unused.standby.ctl("user list")).filter(|users| users == "root\n").ok_or("a exists".into()));
     source.ctl("role delete a");
     eventually(|| attempt(&status));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rollback_is_noticed_even_if_the_last_revision_belongs_to_another_customer() {
+    let (mut first, second) = (Cluster::start(1, &[]).await, Cluster::start(1, &[]).await);
+    let replication = Replication::new(&Store::of(&first), &Store::of(&second));
+    let Replication { source, standby, .. } = &replication;
+    source.ctl("put /a/lost 1");
+    source.ctl("put /b/key 1");
+    replication.follow("--prefix=/a/").end(Signal::TERM);
+    first.kill(0);
+    std::fs::remove_dir_all(first.data_dir(0)).unwrap();
+    first.start_member(0).await;
+    for key in ["/a/missed", "/b/key", "/a/new"] {
+        source.ctl(&format!("put {key} 1"));
+    }
+    let follow = replication.command("standby follow --prefix=/a/ --compare-interval=0s");
+    assert_contains(&fails(&follow), "differs from its source");
+    assert_eq!(standby.ctl("get / --prefix"), "/a/lost\n1\n");
 }
