@@ -37,7 +37,7 @@ check_script_lints() {
 
     need shellcheck shellcheck
     git grep --untracked -zlE '^#!/.*sh$|^# shellcheck shell=' -- .ci crates/tls/tests/openssl fuzz packaging \
-        clients/migration clients/tikv clients/{upgrade,upgrade-stores,backups.sh,tenants-kubernetes.sh,etcd-files.sh} |
+        clients/migration clients/tikv clients/{upgrade,upgrade-stores,backups.sh,tenants-kubernetes.sh,etcd-files.sh,standby-faults.sh} |
         xargs -0 shellcheck --external-sources --severity warning
 }
 

@@ -25,16 +25,18 @@ struct Counts {
     requests: u64,
 }
 
-/// Asks these endpoints. `expected` has those that must not stay silent, and gets those that respond. `members` is empty if
-/// they are not known.
+/// Asks these endpoints. `expected` has those that must not stay silent, and gets those that respond. The others get only
+/// `patience`. `members` is empty if they are not known.
 pub async fn of(
     context: &Context,
     members: &[Member],
     endpoints: &[String],
     expected: &RefCell<BTreeMap<String, Option<u64>>>,
+    patience: Duration,
 ) -> Activity {
-    let ask = |endpoint| timeout(TIMEOUT, context.http(endpoint, Request::get("/metrics", 2 * TIMEOUT)));
-    let responses = join_all(endpoints.iter().map(|endpoint| ask(endpoint))).await;
+    let limit_for = |endpoint: &String| if expected.borrow().contains_key(endpoint) { TIMEOUT } else { patience };
+    let ask = |endpoint| context.http(endpoint, Request::get("/metrics", 2 * TIMEOUT));
+    let responses = join_all(endpoints.iter().map(|endpoint| timeout(limit_for(endpoint), ask(endpoint)))).await;
     let mut expected = expected.borrow_mut();
     let mut seen: BTreeMap<u64, Counts> = BTreeMap::new();
     let mut stalled = Vec::new();

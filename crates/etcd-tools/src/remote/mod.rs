@@ -35,8 +35,9 @@ use crate::etcd::{load, save};
 const ETCD_WATCH_WINDOW: i64 = 1_000;
 /// How long a command waits for a cluster that is starting or electing a leader.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// An advertised endpoint that never responds must not delay every look for clients, because writes are paused meanwhile.
-const SURVEY_EVERY: Duration = Duration::from_secs(60);
+/// How long an advertised endpoint gets for its metrics if it has failed to serve them before. It may be unreachable from
+/// here, and writes are paused meanwhile.
+const SECOND_CHANCE: Duration = Duration::from_millis(150);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 pub struct GrpcRemote {
@@ -47,8 +48,8 @@ pub struct GrpcRemote {
     members: OnceCell<Vec<rpc::Member>>,
     /// The given endpoints and those that have served metrics, each with its member if that is known.
     with_metrics: RefCell<BTreeMap<String, Option<u64>>>,
-    /// When the other advertised endpoints were last asked for metrics.
-    surveyed: Cell<Option<Instant>>,
+    /// True once all advertised endpoints have been given the full time to serve metrics.
+    is_surveyed: Cell<bool>,
 }
 
 /// Connects to both stores. The progress of their replication is printed on standard error.
@@ -99,7 +100,7 @@ impl GrpcRemote {
             is_kontiki: Cell::new(None),
             members: OnceCell::new(),
             with_metrics,
-            surveyed: Cell::new(None),
+            is_surveyed: Cell::new(false),
         }
     }
 
@@ -330,12 +331,7 @@ impl Remote for GrpcRemote {
     async fn activity(&self) -> Activity {
         let members = timeout(activity::TIMEOUT, self.members()).await.ok().and_then(Result::ok);
         let members = members.unwrap_or_default();
-        let endpoints = if self.surveyed.get().is_some_and(|at| at.elapsed() < SURVEY_EVERY) {
-            self.with_metrics.borrow().keys().cloned().collect()
-        } else {
-            self.surveyed.set(Some(Instant::now()));
-            self.all_endpoints(members)
-        };
-        activity::of(&self.link.context, members, &endpoints, &self.with_metrics).await
+        let patience = if self.is_surveyed.replace(!members.is_empty()) { SECOND_CHANCE } else { activity::TIMEOUT };
+        activity::of(&self.link.context, members, &self.all_endpoints(members), &self.with_metrics, patience).await
     }
 }

@@ -20,8 +20,35 @@ pub(in crate::standby) const RENEW_EVERY: Duration = Duration::from_millis(500);
 const ENDED_TTL: i64 = 3_600;
 /// How long etcd may take to reach the revision at which the source's leases were read.
 const CATCH_UP: Duration = Duration::from_secs(2);
+/// A member that does not respond to a read within this time may hang.
+const RESPONSE_MAX: Duration = Duration::from_millis(750);
 
+/// Short leases would expire before a call to a member that hangs has timed out, so another member is asked meanwhile.
+/// The first attempt goes on, because the whole cluster may just be slow.
 pub(in crate::standby) async fn renew_all<R: Remote>(pair: &Pair<R>) -> Result<(), StandbyError> {
+    let elsewhere = async {
+        until_unresponsive(pair).await;
+        pair.standby.change_member();
+        renew_at_one_member(pair).await
+    };
+    tokio::select! {
+        biased;
+        renewed = renew_at_one_member(pair) => renewed,
+        renewed = elsewhere => renewed,
+    }
+}
+
+/// Renewing many leases takes a long time, which does not show that the member hangs.
+async fn until_unresponsive<R: Remote>(pair: &Pair<R>) {
+    loop {
+        pair.sleep(RENEW_EVERY / 2).await;
+        if pair.within(RESPONSE_MAX, pair.standby.head()).await.is_none() {
+            return;
+        }
+    }
+}
+
+async fn renew_at_one_member<R: Remote>(pair: &Pair<R>) -> Result<(), StandbyError> {
     let ids = pair.standby.lease_ids().await.map_err(StandbyError::at_standby)?;
     pair.standby.renew(&ids).await.map_err(StandbyError::at_standby)
 }

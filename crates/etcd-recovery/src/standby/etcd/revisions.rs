@@ -69,24 +69,28 @@ async fn command_for(etcd: &impl Remote, revision: &Revision) -> Result<Command,
     let puts: BTreeSet<&Bytes> = changes.iter().filter(|change| change.version != 0).map(|put| &put.key).collect();
     let count =
         async |range| Ok(etcd.range(&RangeRequest { range, count_only: true, ..RangeRequest::default() }).await?.count);
+    // etcd lets a transaction delete a key that it has put only if the two operations are in different nested
+    // transactions. These are the ones before the current one.
+    let mut nested = Vec::new();
+    let nest = |success| RequestOp::Txn(TxnRequest { success, ..TxnRequest::default() });
     let mut success = Vec::new();
     let mut later_puts = puts.clone();
-    let mut deletes_own_put = false;
     let continues_deletion =
         |one: &KeyValue, next: &KeyValue| one.version == 0 && next.version == 0 && one.key < next.key;
     for run in changes.chunk_by(continues_deletion) {
         if run[0].version == 0 {
-            deletes_own_put |= run.iter().any(|it| puts.contains(&it.key) && !later_puts.contains(&it.key));
+            if run.iter().any(|it| puts.contains(&it.key) && !later_puts.contains(&it.key)) {
+                nested.push(nest(std::mem::take(&mut success)));
+            }
             success.extend(deletions(run, &puts, &later_puts, &count).await?.into_iter().map(delete));
         } else {
             later_puts.remove(&run[0].key);
             success.push(operation(&run[0]));
         }
     }
-    // etcd lets a transaction delete a key that it has put only if the two operations are in nested transactions.
-    if deletes_own_put {
-        let nest = |operation| RequestOp::Txn(TxnRequest { success: vec![operation], ..TxnRequest::default() });
-        success = success.into_iter().map(nest).collect();
+    if !nested.is_empty() {
+        nested.push(nest(success));
+        success = nested;
     }
     Ok(Command::Txn(TxnRequest { compare, success, failure: Vec::new() }))
 }
