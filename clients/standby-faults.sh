@@ -21,9 +21,9 @@ sockets = [socket.create_server(("127.0.0.1", 0)) for _ in range(8)]
 print(*(one.getsockname()[1] for one in sockets))')
 
 stop_all() {
-    jobs -p | xargs -r kill -9 2>/dev/null || true
-    wait 2>/dev/null
-}
+    jobs -p | xargs -r kill -9 || true
+    wait
+} 2>/dev/null
 
 finish() {
     local status=$?
@@ -117,7 +117,7 @@ case_restored_source() {
     kill_member 0
     rm -r m0
     "$etcdutl" snapshot restore old.db --name m0 --data-dir m0 --initial-cluster "$etcd_cluster" \
-        --initial-advertise-peer-urls "$(peer 0)" --bump-revision 1000000000 --mark-compacted >restore.log 2>&1
+        --initial-advertise-peer-urls "$(peer 0)" --bump-revision 2 --mark-compacted >restore.log 2>&1
     start_member 0
     eventually grep -q 'restored from an older backup' follower.log
     has "$KONTIKI_SERVER" lost || fail 'the standby has deleted a key that the restore has lost'

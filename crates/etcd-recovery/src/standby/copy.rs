@@ -12,10 +12,10 @@ use kontiki_kv::standby::{Action, Phase, Replay, Revision};
 use super::changes::bytes_of;
 use super::error::StandbyError;
 use super::gap::lost_deletions;
-use super::mirror;
 use super::pair::{Pair, State};
 use super::remote::{CallError, Remote, Snapshot};
 use super::reports::Progress;
+use super::{mirror, scope};
 
 /// How long a batch is tried again before the snapshot is given up.
 pub(super) const PATIENCE: Duration = Duration::from_secs(120);
@@ -73,7 +73,7 @@ pub(super) async fn copy<R: Remote>(pair: &Pair<R>, progress: &Progress) -> Resu
         let versions = snapshot.next_versions().await.map_err(StandbyError::at_source)?;
         let Some(newest) = versions.last() else { break };
         last = last.max(newest.mod_revision);
-        for version in versions.into_iter().filter(|it| it.mod_revision > revision && it.key.starts_with(prefix)) {
+        for version in versions.into_iter().filter(|it| it.mod_revision > revision && scope::includes(prefix, it)) {
             if version.mod_revision != current.revision {
                 let next = Revision { revision: version.mod_revision, changes: Vec::new() };
                 writer.add(std::mem::replace(&mut current, next)).await?;
@@ -109,7 +109,7 @@ async fn bytes_after(snapshot: &mut impl Snapshot, prefix: &[u8], revision: i64)
             snapshot.rewind();
             return Ok(bytes);
         }
-        let new = versions.iter().filter(|it| it.mod_revision > revision && it.key.starts_with(prefix));
+        let new = versions.iter().filter(|it| it.mod_revision > revision && scope::includes(prefix, it));
         bytes += new.map(|it| (size_of::<KeyValue>() + it.key.len() + it.value.len()) as u64).sum::<u64>();
     }
 }

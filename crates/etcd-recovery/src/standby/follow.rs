@@ -31,6 +31,8 @@ const FIRST_PATIENCE: Duration = Duration::from_secs(5);
 const LAST_PATIENCE: Duration = Duration::from_secs(30);
 /// A task that polls the source pauses for at least this many times as long as its last round took.
 const PAUSE_PER_WORK: u32 = 9;
+/// The longest pause of that kind for replication itself.
+const REST_MAX: Duration = Duration::from_secs(30);
 
 /// The flags of a follower.
 #[derive(Clone, Debug)]
@@ -239,23 +241,30 @@ impl<R: Remote> Follower<'_, R> {
     }
 
     async fn keep_replaying(&self, record: &Record) -> StandbyError {
+        let clock = &self.pair.clock;
+        let mut rest_until = Duration::ZERO;
         loop {
-            let result = self.replay(record).await;
+            let result = self.replay(record, &mut rest_until).await;
             match result {
                 Err(error) if error.is_compacted() || !error.may_pass() => return error,
                 _ => self.note(Task::Replay, &result),
             }
-            self.pair.sleep(RETRY_PAUSE).await;
+            clock.sleep_until(rest_until.max(clock.now() + RETRY_PAUSE)).await;
         }
     }
 
-    async fn replay(&self, record: &Record) -> Result<Infallible, StandbyError> {
+    /// After a comparison, this sets the earliest time of the next attempt, so that a standby that keeps failing does not
+    /// keep the source busy.
+    async fn replay(&self, record: &Record, rest_until: &mut Duration) -> Result<Infallible, StandbyError> {
         let revision = self.pair.state().await?.revision;
         self.progress.replayed(revision);
         let mut changes = Changes::after(self.pair, record.epoch, &record.prefix, revision).await?;
         // The watch notices a rolled-back source by the standby's last revision, which may belong to another customer.
         if !record.prefix.is_empty() {
+            let began = self.pair.clock.now();
             compare(self.pair, &record.prefix, revision, Pace::Full).await?;
+            let now = self.pair.clock.now();
+            *rest_until = now + REST_MAX.min((now - began) * PAUSE_PER_WORK);
         }
         loop {
             let before = changes.replayed;

@@ -7,7 +7,7 @@ use sha2::{Digest, Sha256};
 use super::copy::PATIENCE;
 use super::error::StandbyError;
 use super::pair::{Pair, page_of};
-use super::remote::{CallError, Remote, Snapshot};
+use super::remote::{CallError, Remote, Snapshot, is_bump};
 use super::scope;
 
 /// Stands for a key in memory. It is long enough that two keys never have the same one.
@@ -29,8 +29,8 @@ pub(super) async fn lost_deletions<R: Remote>(
     revision: i64,
     floor: i64,
 ) -> Result<Vec<KeyValue>, StandbyError> {
-    let Compacted { newest, last_change } =
-        compacted_part(snapshot, prefix, floor).await.map_err(StandbyError::at_source)?;
+    let Compacted { newest, continuation } =
+        compacted_part(snapshot, prefix, revision, floor).await.map_err(StandbyError::at_source)?;
     let mut unmatched = newest.iter().filter(|version| !version.is_deletion && version.revision <= revision).count();
     let mut deletions = Vec::new();
     let mut rest = scope::range_of(prefix);
@@ -63,13 +63,15 @@ pub(super) async fn lost_deletions<R: Remote>(
         );
         return Err(StandbyError::Diverged { revision, difference });
     }
-    // A restore that bumps the revision and marks it as compacted leaves no change in between. Real revisions leave none
-    // only if all their keys have been deleted, and some versions of etcd keep even the last deletion.
-    let skipped = floor - revision;
-    if last_change <= revision && !deletions.is_empty() && skipped > deletions.len() as i64 {
+    let has_jumped = match continuation {
+        Some(version) => is_bump(&version),
+        // Kontiki keeps the changes of the compacted revision. Older versions of etcd drop them if they are deletions.
+        None => pair.source.is_kontiki(),
+    };
+    if has_jumped && !deletions.is_empty() {
         let difference = format!(
-            "the source lacks {} of the standby's keys, and has jumped to revision {floor} without a trace of a \
-             change, so it may have been restored from an older backup",
+            "the source has skipped revisions and lacks {} of the standby's keys, so it may have been restored from an \
+             older backup",
             deletions.len()
         );
         return Err(StandbyError::Diverged { revision, difference });
@@ -81,8 +83,8 @@ pub(super) async fn lost_deletions<R: Remote>(
 struct Compacted {
     /// The newest version of each key with the prefix, sorted by the hashes of the keys.
     newest: Vec<NewestVersion>,
-    /// The highest revision of any key, with or without the prefix.
-    last_change: i64,
+    /// The first version after the standby's revision, with or without the prefix.
+    continuation: Option<KeyValue>,
 }
 
 #[derive(Clone, Copy)]
@@ -92,14 +94,21 @@ struct NewestVersion {
     is_deletion: bool,
 }
 
-async fn compacted_part(snapshot: &mut impl Snapshot, prefix: &[u8], floor: i64) -> Result<Compacted, CallError> {
-    let mut last_change = 0;
+async fn compacted_part(
+    snapshot: &mut impl Snapshot,
+    prefix: &[u8],
+    revision: i64,
+    floor: i64,
+) -> Result<Compacted, CallError> {
+    let mut continuation = None;
     let mut newest = Vec::new();
     loop {
         let versions = snapshot.next_versions().await?;
         for version in versions.iter().filter(|it| it.mod_revision <= floor) {
-            last_change = version.mod_revision;
-            if version.key.starts_with(prefix) {
+            if continuation.is_none() && version.mod_revision > revision {
+                continuation = Some(version.clone());
+            }
+            if scope::includes(prefix, version) {
                 let key = hash_of(&version.key);
                 newest.push(NewestVersion { key, revision: version.mod_revision, is_deletion: version.version == 0 });
             }
@@ -113,5 +122,5 @@ async fn compacted_part(snapshot: &mut impl Snapshot, prefix: &[u8], floor: i64)
     newest.reverse();
     newest.sort_by_key(|version| version.key);
     newest.dedup_by_key(|version| version.key);
-    Ok(Compacted { newest, last_change })
+    Ok(Compacted { newest, continuation })
 }

@@ -82,11 +82,17 @@ pub struct SnapshotContents {
     pub accounts: Accounts,
 }
 
+/// True if a version of a snapshot only marks a bumped revision.
+pub(super) fn is_bump(version: &KeyValue) -> bool {
+    version.key.is_empty()
+}
+
 /// A snapshot that has been received.
 pub trait Snapshot {
     fn contents(&self) -> &SnapshotContents;
 
-    /// The next versions in the order of history, or none at the end. A deletion has version zero.
+    /// The next versions in the order of history, or none at the end. A deletion has version zero. A version
+    /// without a key marks the revision to which `etcdutl snapshot restore --bump-revision` has skipped.
     async fn next_versions(&mut self) -> Result<Vec<KeyValue>, CallError>;
 
     /// Makes the versions begin again.

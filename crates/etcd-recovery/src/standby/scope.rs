@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use kontiki_kv::{Accounts, KeyRange, Permission, ROOT};
+use kontiki_kv::{Accounts, KeyRange, KeyValue, Permission, ROOT};
+
+use super::remote::is_bump;
 
 /// The keys with a prefix. An empty prefix means all keys.
 pub fn range_of(prefix: &[u8]) -> KeyRange {
@@ -15,6 +17,11 @@ pub fn range_of(prefix: &[u8]) -> KeyRange {
     let mut end = prefix[..=last].to_vec();
     end[last] += 1;
     KeyRange { key, range_end: end.into() }
+}
+
+/// True if a version of a snapshot is that of a key with the prefix.
+pub fn includes(prefix: &[u8], version: &KeyValue) -> bool {
+    version.key.starts_with(prefix) && !is_bump(version)
 }
 
 /// The first key after this one.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use kontiki_api::rpc::SnapshotResponse;
 use kontiki_etcd_files::Database;
-use kontiki_etcd_files::schema::{self, Meta};
+use kontiki_etcd_files::schema::{self, Meta, Place};
 use kontiki_etcd_recovery::standby::{CallError, Snapshot, SnapshotContents};
 use kontiki_kv::{KeyValue, Kv, Written};
 use tokio::sync::{mpsc, oneshot};
@@ -92,6 +92,12 @@ impl<E: Into<Error>> From<E> for Stop {
     }
 }
 
+/// The version without a key that stands for the empty row of a bumped revision.
+fn bump_at(row_key: &[u8]) -> Option<Written> {
+    let Place { revision, sub, .. } = Place::decode(row_key)?;
+    Some(Written { kv: KeyValue { mod_revision: revision, ..KeyValue::default() }, sub, deleted: true })
+}
+
 /// Sends all versions, and then an empty portion.
 fn read(history: &History, portions: &mpsc::Sender<Result<Vec<KeyValue>, Error>>) -> Result<(), Stop> {
     let send = |portion| portions.blocking_send(Ok(portion)).map_err(|_| Stop::Unwanted);
@@ -109,10 +115,10 @@ fn read(history: &History, portions: &mpsc::Sender<Result<Vec<KeyValue>, Error>>
     };
     match history {
         History::Kontiki(state) => state.reader().history(&mut add)?,
-        History::Etcd(database, meta) => {
-            database
-                .rows(schema::KEYS, |key, row| load::version(database, meta, &key, row)?.map_or(Ok(()), &mut add))?;
-        }
+        History::Etcd(database, meta) => database.rows(schema::KEYS, |key, row| {
+            let version = load::version(database, meta, &key, row)?;
+            version.or_else(|| bump_at(&key)).map_or(Ok(()), &mut add)
+        })?,
     }
     if !portion.is_empty() {
         send(portion)?;

@@ -187,7 +187,7 @@ async fn nobody_goes_on_waiting_at_a_replaced_source_unnoticed() {
 async fn the_checks_say_at_once_that_they_are_waiting_for_the_source() {
     let (mut first, second) = (Cluster::start(1, &[]).await, Cluster::start(1, &[]).await);
     let replication = Replication::new(&Store::of(&first), &Store::of(&second));
-    let _follower = replication.follow("");
+    replication.follow("").end(Signal::TERM);
     first.kill(0);
     let log = replication.directory.path().join("check");
     let mut check = Process::with_log(kontiki().args(replication.command("standby promote --check")), &log);

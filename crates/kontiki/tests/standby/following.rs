@@ -182,7 +182,7 @@ async fn a_source_that_is_restored_with_a_bumped_revision_does_not_erase_the_los
     first.kill(0);
     std::fs::remove_dir_all(first.data_dir(0)).unwrap();
     let mut restore =
-        ["snapshot", "restore", &file, "--bump-revision=1000", "--mark-compacted"].map(str::to_owned).to_vec();
+        ["snapshot", "restore", &file, "--bump-revision=2", "--mark-compacted"].map(str::to_owned).to_vec();
     let is_needed = |flag: &String| ["--name=", "--data-dir=", "--initial-"].iter().any(|it| flag.starts_with(it));
     restore.extend(first.flags(0).into_iter().filter(is_needed));
     succeeds(&restore);

@@ -147,7 +147,7 @@ async fn check_prefix_fence<R: Remote>(pair: &Pair<R>, record: &Record, terms: T
             true => Ok(()),
             false => Err(StandbyError::CannotSeeClients(
                 "a prefix is fenced by revoking the permissions within it, but the source has none, or has \
-                 authentication disabled",
+                 authentication disabled. Make sure that no other standby of this prefix has been promoted",
             )),
         };
     }
