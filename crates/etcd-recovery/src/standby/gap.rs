@@ -56,27 +56,31 @@ pub(super) async fn lost_deletions<R: Remote>(
             _ => break,
         }
     }
-    if unmatched > 0 {
-        let difference = format!(
-            "the source has {unmatched} keys from before that revision in versions that the standby never had, so it \
-             may have been restored from an older backup"
-        );
-        return Err(StandbyError::Diverged { revision, difference });
-    }
     let has_jumped = match continuation {
         Some(version) => is_bump(&version),
         // Kontiki keeps the changes of the compacted revision. Older versions of etcd drop them if they are deletions.
         None => pair.source.is_kontiki(),
     };
-    if has_jumped && !deletions.is_empty() {
-        let difference = format!(
-            "the source has skipped revisions and lacks {} of the standby's keys, so it may have been restored from an \
-             older backup",
-            deletions.len()
-        );
-        return Err(StandbyError::Diverged { revision, difference });
+    match sign_of_restore(unmatched, has_jumped, deletions.len()) {
+        Some(sign) => {
+            let difference = format!("{sign}, so it may have been restored from an older backup");
+            Err(StandbyError::Diverged { revision, difference })
+        }
+        None => Ok(deletions),
     }
-    Ok(deletions)
+}
+
+/// Says why the source's history does not continue the standby's, if it does not.
+fn sign_of_restore(unmatched_keys: usize, has_jumped: bool, missing_keys: usize) -> Option<String> {
+    if unmatched_keys > 0 {
+        Some(format!(
+            "the source has {unmatched_keys} keys from before that revision in versions that the standby never had"
+        ))
+    } else if has_jumped && missing_keys > 0 {
+        Some(format!("the source has skipped revisions and lacks {missing_keys} of the standby's keys"))
+    } else {
+        None
+    }
 }
 
 /// What is left of a snapshot's history up to its compacted revision.
