@@ -58,6 +58,7 @@ pub fn reencode_entry(bytes: &[u8]) -> Option<Bytes> {
 }
 
 /// Valid inputs for the functions above.
+#[derive(Debug)]
 pub struct Samples {
     /// The blocks of each checkpoint.
     pub checkpoints: Vec<Vec<Vec<u8>>>,
