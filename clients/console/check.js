@@ -72,7 +72,7 @@ const parts = {
     await until('a halted member', async () => (await role(page, first)) === 'Paused');
     const others = names.filter(name => name !== first);
     await page.getByRole('button', { name: `Kill ${others[0]}` }).click();
-    await compare(page, cluster, 'Writes have stopped.Start');
+    await compare(page, cluster, `Writes have stopped.Resume or restart ${first},`);
     await picture(page, 'etcd-down');
     await page.getByRole('link', { name: 'Leases' }).click();
     assert.match(await page.title(), /^Down/);
