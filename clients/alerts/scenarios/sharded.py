@@ -90,7 +90,8 @@ def compaction_behind(cluster: Cluster, alerts: Alerts) -> None:
     [store] = cluster.start(1, "--memory-bytes=64KiB")
     alerts.silent()
     load = repeating(lambda: tikv.raw_put(store, os.urandom(1), os.urandom(300_000)), clients=4)
-    with load, store.fault("slow-disk", store.data / "tables"):
+    # A slow disk would also slow the checkpoints, and with them the arrival of work for compaction.
+    with load, store.fault("slow-merges"):
         alerts.fire("kontikiCompactionBehind")
 
 

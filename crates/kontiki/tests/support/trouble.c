@@ -3,6 +3,7 @@
 //
 //   slow-disk     a link to a directory: each sync of a file below it takes 100 ms longer
 //   throttled     each sync takes 1.2 s longer
+//   slow-merges   each sync by a compaction thread of the sharded store takes 3 s longer
 //   hung-disk     no sync ends
 //   hung-scrub    no read of the engine's background thread ends
 //   full-disk     no file can be created, or grow by a write at a position
@@ -34,6 +35,13 @@ static int has(const char *trouble) {
     return result;
 }
 
+// Linux keeps only the first 15 characters of a thread's name.
+static int is_thread(const char *name) {
+    char thread[16] = "";
+    prctl(PR_GET_NAME, thread);
+    return strncmp(thread, name, 15) == 0;
+}
+
 ssize_t pwrite64(int descriptor, const void *bytes, size_t length, off64_t offset) {
     struct stat file;
     if (has("full-disk") && fstat(descriptor, &file) == 0 && offset + (off64_t)length > file.st_size) {
@@ -44,9 +52,7 @@ ssize_t pwrite64(int descriptor, const void *bytes, size_t length, off64_t offse
 }
 
 ssize_t pread64(int descriptor, void *bytes, size_t length, off64_t offset) {
-    char thread[16] = ""; // Linux keeps only the first 15 characters of a name
-    prctl(PR_GET_NAME, thread);
-    while (strcmp(thread, "kontiki-checkpo") == 0 && has("hung-scrub")) {
+    while (is_thread("kontiki-checkpo") && has("hung-scrub")) {
         usleep(10000);
     }
     return syscall(SYS_pread64, descriptor, bytes, length, offset);
@@ -67,6 +73,9 @@ int open64(const char *path, int flags, ...) {
 static void delay(void) {
     if (has("throttled")) {
         usleep(1200000);
+    }
+    if (is_thread("kontiki-compact") && has("slow-merges")) {
+        sleep(3);
     }
     while (has("hung-disk")) {
         usleep(10000);
