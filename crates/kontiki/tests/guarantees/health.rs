@@ -15,6 +15,8 @@ use crate::support::eventually;
 
 /// On an idle machine, the health status must be right this long after a fault.
 const DELAY: Duration = Duration::from_secs(2);
+/// A write counts as stalled after an election timeout, and a member looks at its tenants' log every two seconds.
+const STALL_DELAY: Duration = Duration::from_secs(3);
 
 struct Case {
     cluster: Cluster,
@@ -89,6 +91,9 @@ fn agrees(
     let (other, hung) = ((follower + 1) % 3, case.cluster.members[follower].path("hung-disk"));
     std::fs::write(&hung, "").unwrap();
     case.cluster.until_serves(other);
+    if effort::is_thorough() {
+        sleep(STALL_DELAY);
+    }
     case.expect("degraded", &format!("Check the disk of {{{follower}}}."), other);
     std::fs::remove_file(hung).unwrap();
     case.cluster.until_whole();
