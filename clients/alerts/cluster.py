@@ -71,10 +71,10 @@ class Node:
         self.process.send_signal(signal.SIGCONT)
 
     @contextmanager
-    def fault(self, name: str, directory: Path | None = None) -> Iterator[None]:
+    def fault(self, name: str) -> Iterator[None]:
         """Enables one of the faults in trouble.c."""
         switch = self.directory / name
-        switch.symlink_to(directory or self.data)
+        switch.symlink_to(self.data)
         try:
             yield
         finally:
