@@ -37,6 +37,8 @@ pub(super) struct Changes<'p, R: Remote> {
     prefix: Bytes,
     /// The standby's revision when the watch was opened.
     start: i64,
+    /// The source has delivered that revision again, and the standby has the same.
+    is_start_checked: bool,
     /// The standby's revision.
     pub replayed: i64,
     /// The last revision that has arrived.
@@ -65,6 +67,7 @@ impl<'p, R: Remote> Changes<'p, R> {
             epoch,
             prefix: prefix.clone(),
             start: revision,
+            is_start_checked: revision == 1, // a store begins at this revision, which has no change
             replayed: revision,
             received: revision,
             waiting: VecDeque::new(),
@@ -74,6 +77,23 @@ impl<'p, R: Remote> Changes<'p, R> {
             head,
             behind_since: None,
         })
+    }
+
+    /// Waits for the watch's first revision, and replays nothing. Returns false if that is not the standby's last one,
+    /// so that the watch cannot tell whether the source still has the standby's history.
+    pub async fn check_start(&mut self) -> Result<bool, StandbyError> {
+        let quiet_until = self.pair.clock.now() + QUIET;
+        while !self.is_start_checked && self.waiting.is_empty() {
+            // A revision without a change never arrives, so only a later one is worth a long wait.
+            if self.head == self.start && self.pair.clock.now() >= quiet_until {
+                break;
+            }
+            match self.pair.within(QUIET, self.watch.next()).await {
+                Some(message) => self.receive(message).await?,
+                None => self.check_silence().await?,
+            }
+        }
+        Ok(self.is_start_checked)
     }
 
     /// Replays the next batch of revisions, or returns after a short time if there are none.
@@ -122,6 +142,7 @@ impl<'p, R: Remote> Changes<'p, R> {
         for revision in revisions {
             if revision.revision == self.start {
                 check_last_revision(self.pair, &self.prefix, &revision).await?;
+                self.is_start_checked = true;
             }
             if revision.revision <= self.received {
                 continue;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki_kv::standby::{Phase, Record, Refusal, Role};
+use tokio::sync::watch;
 
 use super::attach::{Attached, attach};
 use super::changes::Changes;
@@ -79,6 +80,10 @@ pub async fn follow<R: Remote>(
     follower.sign_off(peer, &result).await;
     result
 }
+
+/// True while a watch is open that has been checked to continue the standby's history. At any other time, the source
+/// may have been restored from a backup, and its older users and leases must not replace the standby's.
+type Continuity = watch::Sender<bool>;
 
 struct Follower<'f, R> {
     pair: &'f Pair<R>,
@@ -211,12 +216,13 @@ impl<R: Remote> Follower<'_, R> {
         if pair.role == Role::SourceOfEtcd {
             etcd::lift_fences(pair, record.epoch).await?;
         }
+        let is_continuous = Continuity::new(false);
         let error = tokio::select! {
             biased;
             () = self.until_changed(record) => return Ok(()),
-            error = self.keep_replaying(record) => error,
+            error = self.keep_replaying(record, &is_continuous) => error,
             error = self.keep_comparing(record) => error,
-            never = self.keep_mirroring(record) => match never {},
+            never = self.keep_mirroring(record, &is_continuous) => match never {},
         };
         match pair.role {
             _ if !error.is_compacted() => Err(error),
@@ -240,11 +246,12 @@ impl<R: Remote> Follower<'_, R> {
         }
     }
 
-    async fn keep_replaying(&self, record: &Record) -> StandbyError {
+    async fn keep_replaying(&self, record: &Record, is_continuous: &Continuity) -> StandbyError {
         let clock = &self.pair.clock;
         let mut rest_until = Duration::ZERO;
         loop {
-            let result = self.replay(record, &mut rest_until).await;
+            let result = self.replay(record, is_continuous, &mut rest_until).await;
+            is_continuous.send_replace(false);
             match result {
                 Err(error) if error.is_compacted() || !error.may_pass() => return error,
                 _ => self.note(Task::Replay, &result),
@@ -255,25 +262,31 @@ impl<R: Remote> Follower<'_, R> {
 
     /// After a comparison, this sets the earliest time of the next attempt, so that a standby that keeps failing does not
     /// keep the source busy.
-    async fn replay(&self, record: &Record, rest_until: &mut Duration) -> Result<Infallible, StandbyError> {
+    async fn replay(
+        &self,
+        record: &Record,
+        is_continuous: &Continuity,
+        rest_until: &mut Duration,
+    ) -> Result<Infallible, StandbyError> {
         let revision = self.pair.state().await?.revision;
         self.progress.replayed(revision);
         let mut changes = Changes::after(self.pair, record.epoch, &record.prefix, revision).await?;
-        // The watch notices a rolled-back source by the standby's last revision, which may belong to another customer.
-        if !record.prefix.is_empty() {
+        // The watch notices a rolled-back source by the standby's last revision. That revision may belong to another
+        // customer, and it has no change if a restore has bumped the source to it.
+        if !record.prefix.is_empty() || !changes.check_start().await? {
             let began = self.pair.clock.now();
             compare(self.pair, &record.prefix, revision, Pace::Full).await?;
             let now = self.pair.clock.now();
             *rest_until = now + REST_MAX.min((now - began) * PAUSE_PER_WORK);
         }
+        is_continuous.send_replace(true);
         loop {
-            let before = changes.replayed;
-            changes.advance().await?;
-            self.progress.replayed(changes.replayed);
-            // The watch first repeats the standby's own revision, which does not show that replaying works again.
-            if changes.replayed > before || changes.is_current() {
+            // An open watch alone does not show that replaying works again.
+            if changes.replayed > revision || changes.is_current() {
                 self.note(Task::Replay, &Ok(()));
             }
+            changes.advance().await?;
+            self.progress.replayed(changes.replayed);
         }
     }
 
@@ -304,7 +317,7 @@ impl<R: Remote> Follower<'_, R> {
         }
     }
 
-    async fn keep_mirroring(&self, record: &Record) -> Infallible {
+    async fn keep_mirroring(&self, record: &Record, is_continuous: &Continuity) -> Infallible {
         let pair = self.pair;
         let mut compacted = 1;
         let leases = async || mirror::leases(pair, record, Ask::New).await;
@@ -312,19 +325,24 @@ impl<R: Remote> Follower<'_, R> {
         let compaction = async || mirror::compaction(pair, record.epoch, compacted).await.map(|now| compacted = now);
         tokio::select! {
             biased;
-            never = self.repeat(Task::Leases, Duration::from_secs(1), leases) => never,
-            never = self.repeat(Task::Accounts, Duration::from_secs(3), accounts) => never,
-            never = self.repeat(Task::Compaction, Duration::from_secs(3), compaction) => never,
+            never = self.repeat(Task::Leases, Duration::from_secs(1), is_continuous, leases) => never,
+            never = self.repeat(Task::Accounts, Duration::from_secs(3), is_continuous, accounts) => never,
+            never = self.repeat(Task::Compaction, Duration::from_secs(3), is_continuous, compaction) => never,
         }
     }
 
+    /// A step that has begun is finished even if replaying fails meanwhile. Otherwise, a full standby would never be
+    /// compacted.
     async fn repeat(
         &self,
         task: Task,
         interval: Duration,
+        is_continuous: &Continuity,
         mut step: impl AsyncFnMut() -> Result<(), StandbyError>,
     ) -> Infallible {
+        let mut continuity = is_continuous.subscribe();
         loop {
+            drop(continuity.wait_for(|is_continuous| *is_continuous).await); // the sender outlives this function
             let began = self.pair.clock.now();
             let result = step().await;
             self.note(task, &result);

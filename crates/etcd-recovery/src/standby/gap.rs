@@ -32,6 +32,7 @@ pub(super) async fn lost_deletions<R: Remote>(
     let Compacted { newest, continuation } =
         compacted_part(snapshot, prefix, revision, floor).await.map_err(StandbyError::at_source)?;
     let mut unmatched = newest.iter().filter(|version| !version.is_deletion && version.revision <= revision).count();
+    let mut replaced = 0;
     let mut deletions = Vec::new();
     let mut rest = scope::range_of(prefix);
     loop {
@@ -40,7 +41,7 @@ pub(super) async fn lost_deletions<R: Remote>(
         for own in &keys {
             let hash = hash_of(&own.key);
             match newest.binary_search_by_key(&hash, |version| version.key).map(|at| &newest[at]) {
-                Ok(version) if version.revision > revision => {} // the copy replaces the key
+                Ok(version) if version.revision > revision => replaced += 1,
                 Ok(version) if !version.is_deletion => unmatched -= usize::from(version.revision == own.mod_revision),
                 Ok(_) | Err(_) => {
                     deletions.push(KeyValue {
@@ -61,7 +62,7 @@ pub(super) async fn lost_deletions<R: Remote>(
         // Kontiki keeps the changes of the compacted revision. Older versions of etcd drop them if they are deletions.
         None => pair.source.is_kontiki(),
     };
-    match sign_of_restore(unmatched, has_jumped, deletions.len()) {
+    match sign_of_restore(unmatched, has_jumped, replaced + deletions.len()) {
         Some(sign) => {
             let difference = format!("{sign}, so it may have been restored from an older backup");
             Err(StandbyError::Diverged { revision, difference })
@@ -71,13 +72,15 @@ pub(super) async fn lost_deletions<R: Remote>(
 }
 
 /// Says why the source's history does not continue the standby's, if it does not.
-fn sign_of_restore(unmatched_keys: usize, has_jumped: bool, missing_keys: usize) -> Option<String> {
+fn sign_of_restore(unmatched_keys: usize, has_jumped: bool, changed_keys: usize) -> Option<String> {
     if unmatched_keys > 0 {
         Some(format!(
             "the source has {unmatched_keys} keys from before that revision in versions that the standby never had"
         ))
-    } else if has_jumped && missing_keys > 0 {
-        Some(format!("the source has skipped revisions and lacks {missing_keys} of the standby's keys"))
+    } else if has_jumped && changed_keys > 0 {
+        Some(format!(
+            "the source has skipped revisions, and lacks or has replaced {changed_keys} of the standby's keys"
+        ))
     } else {
         None
     }

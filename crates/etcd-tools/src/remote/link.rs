@@ -80,7 +80,7 @@ impl Link {
         self.change_member();
         Err(CallError::Rejected(format!(
             "an endpoint leads to cluster {id:x} instead of {first:x}: list only the members of one cluster, and no \
-             proxy that is switched during a cutover"
+             proxy that is switched during a cutover. A restore can also give a cluster or a tenant a new ID"
         )))
     }
 

@@ -6,14 +6,8 @@ use kontiki_api::rpc::request_op::Request;
 use kontiki_api::rpc::{PutRequest, RequestOp, TxnRequest};
 use rustix::process::Signal;
 
-use super::{Replication, Store, assert_contains, attempt, fails, succeeds};
+use super::{Replication, Store, assert_contains, attempt, fails, succeeds, two_clusters};
 use crate::support::{Cluster, Process, eventually, http_get, kontiki};
-
-async fn two_clusters(standby_flags: &[&str]) -> (Cluster, Cluster, Replication) {
-    let (first, second) = (Cluster::start(1, &[]).await, Cluster::start(1, standby_flags).await);
-    let replication = Replication::new(&Store::of(&first), &Store::of(&second));
-    (first, second, replication)
-}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_standby_has_the_history_leases_and_users_of_its_source_and_rejects_writes() {
@@ -151,45 +145,6 @@ async fn a_follower_that_has_lost_the_source_gives_way_to_one_that_has_not() {
     first.kill(0);
     spare.source.shows("put /a 1", "OK");
     spare.wait_until_equal();
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_source_that_was_rolled_back_is_noticed_before_its_new_writes_are_replayed() {
-    let (mut first, _second, replication) = two_clusters(&[]).await;
-    let Replication { source, standby, .. } = &replication;
-    source.ctl("put /lost 1");
-    replication.follow("").end(Signal::TERM);
-    first.kill(0);
-    std::fs::remove_dir_all(first.data_dir(0)).unwrap();
-    first.start_member(0).await;
-    source.ctl("put /new 1");
-    source.ctl("put /newer 1");
-    assert_contains(&fails(&replication.command("standby follow --compare-interval=0s")), "differs from its source");
-    assert_eq!(standby.ctl("get / --prefix"), "/lost\n1\n");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_source_that_is_restored_with_a_bumped_revision_does_not_erase_the_lost_writes() {
-    let (mut first, _second, replication) = two_clusters(&[]).await;
-    let Replication { source, standby, directory } = &replication;
-    source.ctl("put /saved 1");
-    let file = directory.path().join("old.db").display().to_string();
-    succeeds(&source.command(&format!("snapshot save {file}")));
-    let mut follower = replication.follow("");
-    source.ctl("put /lost 1");
-    replication.wait_until_equal();
-
-    first.kill(0);
-    std::fs::remove_dir_all(first.data_dir(0)).unwrap();
-    let mut restore =
-        ["snapshot", "restore", &file, "--bump-revision=2", "--mark-compacted"].map(str::to_owned).to_vec();
-    let is_needed = |flag: &String| ["--name=", "--data-dir=", "--initial-"].iter().any(|it| flag.starts_with(it));
-    restore.extend(first.flags(0).into_iter().filter(is_needed));
-    succeeds(&restore);
-    first.start_member(0).await;
-    assert!(!follower.ended().success());
-    assert_contains(&std::fs::read_to_string(replication.log()).unwrap(), "restored from an older backup");
-    assert_eq!(standby.ctl("get /lost"), "/lost\n1\n");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,6 +4,7 @@ mod cutover;
 mod following;
 mod operations;
 mod prefixes;
+mod restored_sources;
 
 use std::path::PathBuf;
 
@@ -146,4 +147,10 @@ impl Replication {
     fn promote(&self, flags: &str) -> String {
         succeeds(&self.command(&format!("standby promote {flags}")))
     }
+}
+
+async fn two_clusters(standby_flags: &[&str]) -> (Cluster, Cluster, Replication) {
+    let (first, second) = (Cluster::start(1, &[]).await, Cluster::start(1, standby_flags).await);
+    let replication = Replication::new(&Store::of(&first), &Store::of(&second));
+    (first, second, replication)
 }
