@@ -33,6 +33,19 @@ pub fn runtime() -> Result<tokio::runtime::Runtime, SystemError> {
     built.map_err(|source| SystemError { what: "start the network threads", source })
 }
 
+/// Gets rid of the runtime just before the process exits.
+///
+/// After a failure, the store has not been stopped, and its threads may still use the runtime's timers. A shutdown would
+/// make them panic, which would hide the reason for the failure. So the runtime then keeps running until the exit.
+pub fn end_runtime(runtime: tokio::runtime::Runtime, has_failed: bool) {
+    if has_failed {
+        std::mem::forget(runtime);
+    } else {
+        // A thread may wait for a disk that does not respond. It must not keep the process running.
+        runtime.shutdown_timeout(THREADS_TIMEOUT);
+    }
+}
+
 /// The operating system refused something that does not depend on a flag.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot {what}: {source}")]

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use kontiki_cli::logging::LogError;
-use kontiki_cli::process::{STOP_TIMEOUT, Signals, SystemError, THREADS_TIMEOUT, check_file_limit, runtime};
+use kontiki_cli::process::{STOP_TIMEOUT, Signals, SystemError, check_file_limit, end_runtime, runtime};
 use kontiki_cli::url::joined;
 use kontiki_cli::version;
 use kontiki_cli::{notify, panics};
@@ -74,8 +74,7 @@ fn start(words: &[String]) -> Result<(), ServerError> {
     let runtime = runtime()?;
     let is_first_start = !config.has_data();
     let ended = runtime.block_on(serve(&mut config, is_first_start));
-    // A thread may wait for a disk that does not respond. It must not keep the process running.
-    runtime.shutdown_timeout(THREADS_TIMEOUT);
+    end_runtime(runtime, matches!(ended, Err(ServerError::Failed(_))));
     match &ended {
         Err(ServerError::Refused(reason)) => undo_first_start(&config, Some(reason)),
         // A member that has registered for discovery cannot register again, so it needs its identity.

@@ -55,6 +55,18 @@ fn is_empty(dir: &Path) -> bool {
     fs::read_dir(dir).unwrap().next().is_none()
 }
 
+/// The threads for backups are still at work when such a member exits.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_removed_member_with_backups_says_why_it_exits() {
+    let (mut cluster, former) = with_stopped_member().await;
+    insist(&cluster, &format!("ctl member remove {:x}", former.member_id));
+    cluster.add_flag(2, format!("--backup-to={}", cluster.directory().join("backups").display()));
+    for _ in 0..10 {
+        assert_refused(&mut cluster, "permanently removed").await;
+        assert!(!cluster.log(2).contains("internal error"), "{}", cluster.log(2));
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn automatic_restarts_on_an_empty_disk_leave_it_empty() {
     let (mut cluster, former) = with_stopped_member().await;

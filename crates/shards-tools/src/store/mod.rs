@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Parser;
-use kontiki_cli::process::{STOP_TIMEOUT, Signals, THREADS_TIMEOUT, check_file_limit, runtime};
+use kontiki_cli::process::{STOP_TIMEOUT, Signals, check_file_limit, end_runtime, runtime};
 use kontiki_cli::{notify, panics, version};
 use kontiki_shards::{Node, NodeError, NodeOptions, StoreId, Waiting};
 use kontiki_tikv::{LIMITS, Limits, ServerOptions, serve_with_limits};
@@ -94,8 +94,7 @@ fn start(line: &StoreLine) -> Result<(), Problem> {
     warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     let runtime = runtime()?;
     let ended = runtime.block_on(serve(args, schedule));
-    // A thread may wait for a disk that does not respond. It must not keep the process running.
-    runtime.shutdown_timeout(THREADS_TIMEOUT);
+    end_runtime(runtime, ended.is_err());
     ended
 }
 
