@@ -3,14 +3,15 @@
 #
 #     clients/standby-faults.sh KONTIKI ETCD ETCDUTL [CASE…]
 #
-# The cases are restored-source, returning-member, hung-member and nested-transaction. The default is all of them.
+# The cases are restored-source, rewritten-key, returning-member, hung-member and nested-transaction. The default is all
+# of them.
 set -euo pipefail
 
 kontiki=$(realpath "$1")
 etcd=$(realpath "$2")
 etcdutl=$(realpath "$3")
 cases=("${@:4}")
-[ ${#cases[@]} -gt 0 ] || cases=(restored-source returning-member hung-member nested-transaction)
+[ ${#cases[@]} -gt 0 ] || cases=(restored-source rewritten-key returning-member hung-member nested-transaction)
 work=$(mktemp -d)
 # Servers 0 to 2 are the members of etcd, and server 3 is Kontiki.
 KONTIKI_SERVER=3
@@ -108,19 +109,41 @@ import json, sys
 status = json.load(sys.stdin)[0]["Status"]
 sys.exit(status["leader"] != status["header"]["member_id"])'; }
 
+# restore_source BUMP: replaces the data of a single member with old.db.
+restore_source() {
+    kill_member 0
+    rm -r m0
+    "$etcdutl" snapshot restore old.db --name m0 --data-dir m0 --initial-cluster "$etcd_cluster" \
+        --initial-advertise-peer-urls "$(peer 0)" --bump-revision "$1" --mark-compacted >restore.log 2>&1
+    start_member 0
+}
+
 # The standby has the last copy of the writes that a restore has undone.
 case_restored_source() {
     set_up 1
     ctl 0 snapshot save old.db >save.log 2>&1
     ctl 0 put lost 1 >/dev/null
     eventually has "$KONTIKI_SERVER" lost
-    kill_member 0
-    rm -r m0
-    "$etcdutl" snapshot restore old.db --name m0 --data-dir m0 --initial-cluster "$etcd_cluster" \
-        --initial-advertise-peer-urls "$(peer 0)" --bump-revision 2 --mark-compacted >restore.log 2>&1
-    start_member 0
+    restore_source 2
     eventually grep -q 'restored from an older backup' follower.log
     has "$KONTIKI_SERVER" lost || fail 'the standby has deleted a key that the restore has lost'
+}
+
+# The restore undoes only an update. The source then writes that key again, and compacts the restored version.
+case_rewritten_key() {
+    set_up 1
+    ctl 0 snapshot save old.db >save.log 2>&1
+    ctl 0 put saved lost >/dev/null
+    eventually ctl "$KONTIKI_SERVER" get saved --rev 3
+    kill "$follower"
+    wait "$follower" || true
+    restore_source 100
+    eventually ctl 0 get saved
+    ctl 0 put saved new >/dev/null
+    ctl 0 compaction 103 --physical >/dev/null
+    "$kontiki" standby follow --from "$etcd_urls" --to "$kontiki_url" >>follower.log 2>&1 &
+    eventually grep -q 'restored from an older backup' follower.log
+    [ "$(ctl "$KONTIKI_SERVER" get saved --print-value-only)" = lost ] || fail 'the standby has dropped the update'
 }
 
 # A member that is down during the checks comes back with a client before the promotion.
