@@ -1,7 +1,7 @@
 //! Measures how much faster than real time the simulator runs clusters of three members, in one thread with the default
 //! profile.
 //!
-//! `cargo run --release -p kontiki-sim --example speed [-- SEEDS]`
+//! `cargo run --profile sim -p kontiki-sim --example speed [-- SEEDS]`
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
