@@ -33,7 +33,7 @@ pub fn runtime() -> Result<tokio::runtime::Runtime, SystemError> {
     built.map_err(|source| SystemError { what: "start the network threads", source })
 }
 
-/// Gets rid of the runtime just before the process exits.
+/// Shuts the runtime down just before the process exits, and waits at most [`THREADS_TIMEOUT`] for its threads.
 ///
 /// After a failure, the store has not been stopped, and its threads may still use the runtime's timers. A shutdown would
 /// make them panic, which would hide the reason for the failure. So the runtime then keeps running until the exit.

@@ -37,7 +37,7 @@ pub(super) struct Changes<'p, R: Remote> {
     prefix: Bytes,
     /// The standby's revision when the watch was opened.
     start: i64,
-    /// The source has delivered that revision again, and the standby has the same.
+    /// True once the source has delivered that revision, and it has passed [`check_last_revision`].
     is_start_checked: bool,
     /// The standby's revision.
     pub replayed: i64,
