@@ -18,7 +18,7 @@ pub use crate::request::standby::{
     Action, Comparison, Fence, Peer, Phase, Record, Refusal, Replay, Report, Revision, Role, StandbyCommand,
 };
 use crate::request::standby::{decode, encode};
-use crate::request::{Accounts, Alarm, KeyRange, KeyValue};
+use crate::request::{Accounts, KeyRange, KeyValue};
 use crate::table::Table;
 
 /// What a follower asks of a store. All reads are linearizable, and work while clients are refused.
@@ -150,9 +150,7 @@ impl Reader {
     /// The fences that cutovers have raised on this store.
     #[must_use]
     pub fn cutover_fences(&self) -> Vec<Fence> {
-        let state = read(&self.state);
-        let corrupt = state.alarms.iter().filter(|(alarm, _)| *alarm == Alarm::Corrupt);
-        corrupt.filter_map(|(_, member)| Fence::read(*member)).collect()
+        read(&self.state).fences()
     }
 
     /// See [`Status::is_empty`].

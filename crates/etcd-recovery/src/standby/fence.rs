@@ -27,14 +27,16 @@ pub(super) async fn set(store: &impl Remote, fence: Fence, raise: bool) -> Resul
     store.write(&Command::Alarm { raise, member: fence.member(), alarm: Alarm::Corrupt }).await.map(drop)
 }
 
-fn is_own(fence: Fence, record: &Record) -> bool {
-    record.cutovers.iter().any(|epoch| fence.is_of(*epoch))
+/// Fails if the source has become a standby. It would refuse the fence, but with a less helpful error.
+pub(super) async fn check_source_is_primary<R: Remote>(pair: &Pair<R>) -> Result<(), StandbyError> {
+    let record = pair.source_status().await?.and_then(|status| status.record);
+    if record.is_some_and(|record| record.is_standby()) { Err(StandbyError::SourceIsStandby) } else { Ok(()) }
 }
 
 /// Fails if another standby is cutting over, or has done so.
 pub(super) async fn check_no_other<R: Remote>(pair: &Pair<R>, record: &Record) -> Result<(), StandbyError> {
     let fences = raised(&pair.source).await.map_err(StandbyError::at_source)?;
-    if fences.into_iter().all(|fence| is_own(fence, record)) { Ok(()) } else { Err(StandbyError::ForeignFence) }
+    if fences.into_iter().all(|fence| record.has_cutover_of(fence)) { Ok(()) } else { Err(StandbyError::ForeignFence) }
 }
 
 /// Stops the writes to the source. Can be repeated.
@@ -55,7 +57,7 @@ pub(super) async fn lift<R: Remote>(pair: &Pair<R>, record: &Record) -> Result<(
         return change_permissions(pair, &record.prefix, true).await;
     }
     for fence in raised(&pair.source).await.map_err(StandbyError::at_source)? {
-        if is_own(fence, record) {
+        if record.has_cutover_of(fence) {
             set(&pair.source, fence, false).await.map_err(StandbyError::at_source)?;
         }
     }

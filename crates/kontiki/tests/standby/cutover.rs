@@ -64,6 +64,23 @@ async fn a_cutover_under_load_loses_no_acknowledged_write_and_can_be_reversed() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_spare_standby_cannot_take_over_from_a_source_that_has_become_a_standby() {
+    let clusters = [Cluster::start(1, &[]).await, Cluster::start(1, &[]).await, Cluster::start(1, &[]).await];
+    let [old, new, spare] = clusters.each_ref().map(Store::of);
+    old.ctl("put /a 1");
+    let (forth, aside) = (Replication::new(&old, &new), Replication::new(&old, &spare));
+    let _followers = [forth.follow(""), aside.follow("")];
+    forth.promote("");
+    let back = Replication::new(&new, &old);
+    let _follower = back.follow("");
+
+    assert_contains(&fails(&aside.command("standby promote")), "is itself a standby");
+    assert_contains(&spare.refuses("put /a 2"), "read-only standby");
+    new.ctl("put /a 3");
+    back.wait_until_equal();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_interrupted_cutover_is_undone_or_finished() {
     let (first, second) = (Cluster::start(1, &[]).await, Cluster::start(1, &[]).await);
     let replication = Replication::new(&Store::of(&first), &Store::of(&second));

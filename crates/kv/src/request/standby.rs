@@ -26,6 +26,7 @@ pub struct Record {
     /// A random number that changes with every copy and every cutover. Commands from before a change are refused.
     pub epoch: u64,
     /// The epochs of the last cutovers, oldest first. A request to raise one of their fences may still be under way.
+    /// On a former source, the list begins with the cutovers that replaced it, as far as their fences tell the epoch.
     pub cutovers: Vec<u64>,
     /// Identifies the version of the source's users and roles that was copied last.
     pub accounts_mark: Option<u64>,
@@ -117,6 +118,12 @@ pub struct Comparison {
 }
 
 impl Record {
+    /// True if the fence belongs to one of the [`cutovers`](Record::cutovers).
+    #[must_use]
+    pub fn has_cutover_of(&self, fence: Fence) -> bool {
+        self.cutovers.iter().any(|epoch| fence.is_of(*epoch))
+    }
+
     /// True if this store rejects the writes of clients.
     #[must_use]
     pub fn is_standby(&self) -> bool {
@@ -328,6 +335,11 @@ impl Fence {
     pub fn read(member: u64) -> Option<Fence> {
         let is_fence = member & !(Fence::STOPS_READS | Fence::TOKEN) == Fence::TAG;
         is_fence.then_some(Fence { token: member & Fence::TOKEN, stops_reads: member & Fence::STOPS_READS != 0 })
+    }
+
+    /// An epoch that has this fence.
+    pub(crate) fn epoch(self) -> u64 {
+        self.token
     }
 
     /// The ID of the member in the alarm.

@@ -31,6 +31,7 @@ pub async fn check<R: Remote>(pair: &Pair<R>, terms: Terms) -> Result<u64, Stand
     StandbyError::check_record(&record)?;
     let first_checks = async || {
         check_peer(pair, &record).await?;
+        fence::check_source_is_primary(pair).await?;
         check_alarms(pair).await?;
         if terms.fences { fence::check_no_other(pair, &record).await } else { Ok(()) }
     };

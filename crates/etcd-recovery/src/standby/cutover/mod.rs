@@ -388,9 +388,7 @@ impl<R: Remote> Cutover<'_, R> {
         let pair = self.pair;
         let raise = async {
             checks::check_peer(pair, &self.record).await?;
-            if pair.source_status().await?.is_some_and(|status| status.record.is_some_and(|it| it.is_standby())) {
-                return Err(StandbyError::SourceIsStandby);
-            }
+            fence::check_source_is_primary(pair).await?;
             if !self.record.prefix.is_empty() {
                 return fence::raise(pair, &self.record).await;
             }

@@ -16,7 +16,7 @@ use crate::apply::lease;
 use crate::apply::state::{STANDBY_ROW, State};
 use crate::error::{Failure, KvError};
 use crate::request::check::LEASE_TTL_MAX;
-use crate::request::standby::{self, Action, Phase, Record, Refusal, Report, StandbyCommand};
+use crate::request::standby::{self, Action, Fence, Phase, Record, Refusal, Report, Role, StandbyCommand};
 use crate::request::{Accounts, Alarm, Command, Event};
 use crate::rows::digest::DigestInput;
 use crate::table::Table;
@@ -97,9 +97,24 @@ impl State {
         Ok(StandbyOutcome { result, revision: self.revision, events, record: self.standby.clone() })
     }
 
-    /// True if the command of a client or of the leader would make a standby differ from its source.
+    /// True if the command of a client or of the leader would make a standby differ from its source, or would raise a
+    /// fence where none belongs.
     pub(crate) fn is_refused_by_standby(&self, command: &Command) -> bool {
-        self.standby.as_ref().is_some_and(|record| record.is_standby()) && command.changes_data()
+        let Some(record) = &self.standby else { return false };
+        if let Command::Alarm { raise: true, member, alarm: Alarm::Corrupt } = command
+            && let Some(fence) = Fence::read(*member)
+        {
+            // A fence on a standby would stop no writes, because its source accepts them. And the fence that once
+            // replaced this store can arrive again, after the store has been promoted.
+            return record.is_standby() || (record.role == Role::Standby && record.has_cutover_of(fence));
+        }
+        record.is_standby() && command.changes_data()
+    }
+
+    /// The fences that cutovers have raised on this store.
+    pub(crate) fn fences(&self) -> Vec<Fence> {
+        let corrupt = self.alarms.iter().filter(|(alarm, _)| *alarm == Alarm::Corrupt);
+        corrupt.filter_map(|(_, member)| Fence::read(*member)).collect()
     }
 
     /// True if the store has never had a key, and has no leases, users or roles.

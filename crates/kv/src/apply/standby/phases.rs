@@ -6,7 +6,7 @@ use super::{Applying, Stop, TEXT_BYTES_MAX};
 use crate::apply::lease;
 use crate::request::Alarm;
 use crate::request::check::NUMBER_MAX;
-use crate::request::standby::{Fence, Peer, Phase, Record, Refusal, Report, Role};
+use crate::request::standby::{Peer, Phase, Record, Refusal, Report, Role};
 
 /// The number of cutovers whose epochs are kept.
 const CUTOVERS_MAX: usize = 16;
@@ -29,6 +29,7 @@ impl Applying<'_> {
         }
         let is_standby = former.as_ref().is_some_and(Record::is_standby);
         let mut phase = Phase::Following;
+        let mut cutovers = Vec::new();
         match role {
             Role::SourceOfEtcd if is_standby => return Err(Refusal::Superseded.into()),
             Role::SourceOfEtcd => {}
@@ -36,14 +37,16 @@ impl Applying<'_> {
             Role::Standby if is_standby => {} // it only gets another source
             Role::Standby => {
                 let is_empty = self.state.is_empty()?;
-                let fences = self.fences();
+                let fences = self.state.fences();
                 if !is_empty && fences.is_empty() {
                     return Err(Refusal::NotEmpty.into());
                 }
                 // The record takes over from the fences in the same step, so no write gets in between.
-                for member in fences {
-                    self.state.alarm(false, member, Alarm::Corrupt);
+                for fence in fences {
+                    self.state.alarm(false, fence.member(), Alarm::Corrupt);
+                    cutovers.push(fence.epoch());
                 }
+                cutovers.truncate(CUTOVERS_MAX);
                 // Clients renew their leases at the source from now on, so the remaining times here become wrong.
                 lease::reset_all(self.state)?;
                 if is_empty {
@@ -57,18 +60,12 @@ impl Applying<'_> {
             prefix: prefix.clone(),
             phase,
             epoch,
-            cutovers: Vec::new(),
+            cutovers,
             accounts_mark: None,
             copied_revision: 0,
             report: Report::default(),
         }));
         Ok(())
-    }
-
-    /// The members that the fences on this store name.
-    fn fences(&self) -> Vec<u64> {
-        let corrupt = self.state.alarms.iter().filter(|(alarm, _)| *alarm == Alarm::Corrupt);
-        corrupt.map(|(_, member)| *member).filter(|member| Fence::read(*member).is_some()).collect()
     }
 
     pub(super) fn begin_copy(&mut self, floor: i64, epoch: u64) -> Result<(), Stop> {

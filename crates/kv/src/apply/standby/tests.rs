@@ -58,6 +58,10 @@ impl Standby {
         self.accepts(&Command::Put(PutRequest { key: "own".into(), ..PutRequest::default() }))
     }
 
+    fn accepts_fence(&mut self, fence: Fence) -> bool {
+        self.accepts(&Command::Alarm { raise: true, member: fence.member(), alarm: Alarm::Corrupt })
+    }
+
     fn keys_at(&self, revision: i64) -> Option<Vec<KeyValue>> {
         let range = KeyRange { key: "\0".into(), range_end: "\0".into() };
         let read = self.0.reader().range(&RangeRequest { range, revision, ..RangeRequest::default() });
@@ -135,9 +139,33 @@ fn a_store_with_data_becomes_a_standby_only_behind_a_fence() {
     let mut store = Standby::empty();
     assert!(store.accepts_put());
     assert_eq!(store.apply(begin(2)), Err(Refusal::NotEmpty));
-    assert!(store.accepts(&Command::Alarm { raise: true, member: Fence::of(5).member(), alarm: Alarm::Corrupt }));
+    assert!(store.accepts_fence(Fence::of(5)));
     store.apply(begin(2)).unwrap();
     assert_eq!(store.0.reader().cutover_fences(), []);
+    assert!(!store.accepts_put());
+}
+
+#[test]
+fn a_standby_refuses_fences_but_not_real_alarms() {
+    let mut standby = Standby::following();
+    assert!(!standby.accepts_fence(Fence::of(5)));
+    assert!(!standby.accepts_fence(Fence::of(5).stopping_reads()));
+    standby.apply(replay(1, &[put("a", 2, 2, 1)])).unwrap();
+    assert!(standby.accepts(&Command::Alarm { raise: true, member: 5, alarm: Alarm::Corrupt }));
+}
+
+#[test]
+fn the_fence_that_replaced_a_store_cannot_stop_it_again_after_its_return() {
+    let mut store = Standby::empty();
+    assert!(store.accepts_put());
+    assert!(store.accepts_fence(Fence::of(u64::MAX)));
+    let promote = Action::Promote { bump: 0, forced: false };
+    for action in [begin(2), Action::BeginCutover { next_epoch: 2 }, Action::Drained, promote] {
+        store.apply(action).unwrap();
+    }
+    assert!(!store.accepts_fence(Fence::of(u64::MAX).stopping_reads()));
+    assert!(store.accepts_put());
+    assert!(store.accepts_fence(Fence::of(6)), "this is a new cutover");
     assert!(!store.accepts_put());
 }
 
