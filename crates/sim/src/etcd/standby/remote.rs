@@ -299,7 +299,8 @@ impl Remote for SimRemote {
     }
 
     async fn snapshot(&self) -> Result<SimSnapshot, CallError> {
-        let snapshot = self.read(Kind::ReadsOther, |_, reader| Ok(SimSnapshot::of(reader)?)).await?;
+        let is_etcd = self.is_etcd();
+        let snapshot = self.read(Kind::ReadsOther, move |_, reader| Ok(SimSnapshot::of(reader, is_etcd)?)).await?;
         // The source goes on changing during the download.
         self.environment.timers.sleep(self.environment.millis(10, 2_000)).await;
         Ok(snapshot)

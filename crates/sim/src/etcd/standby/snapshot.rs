@@ -16,14 +16,17 @@ pub struct SimSnapshot {
 }
 
 impl SimSnapshot {
-    pub fn of(reader: &Reader) -> Result<SimSnapshot, Failure> {
+    /// Kontiki keeps the deletions of the compacted revision, and older versions of etcd drop them.
+    pub fn of(reader: &Reader, is_etcd: bool) -> Result<SimSnapshot, Failure> {
         let compacted = reader.compacted();
+        let first_complete = if is_etcd { compacted + 1 } else { compacted }.max(1);
         let mut versions = Vec::new();
         if compacted > 0 {
             versions = reader.range(&RangeRequest { revision: compacted, ..read(every()) })?.0.kvs;
+            versions.retain(|version| version.mod_revision < first_complete);
             versions.sort_by_key(|version| version.mod_revision);
         }
-        let events = reader.events(compacted.max(0) + 1, usize::MAX, usize::MAX)?.events;
+        let events = reader.events(first_complete, usize::MAX, usize::MAX)?.events;
         versions.extend(events.into_iter().map(|event| event.kv));
         let leases = reader.leases()?;
         let contents = SnapshotContents { revision: reader.revision(), compacted, leases, accounts: reader.accounts() };
