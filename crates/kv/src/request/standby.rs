@@ -26,7 +26,7 @@ pub struct Record {
     /// A random number that changes with every copy and every cutover. Commands from before a change are refused.
     pub epoch: u64,
     /// The epochs of the last cutovers, oldest first. A request to raise one of their fences may still be under way.
-    /// On a former source, the list begins with the cutovers that replaced it, as far as their fences tell the epoch.
+    /// The list includes the cutovers that replaced this store, and is carried over to the next record.
     pub cutovers: Vec<u64>,
     /// Identifies the version of the source's users and roles that was copied last.
     pub accounts_mark: Option<u64>,

@@ -16,7 +16,7 @@ use crate::apply::lease;
 use crate::apply::state::{STANDBY_ROW, State};
 use crate::error::{Failure, KvError};
 use crate::request::check::LEASE_TTL_MAX;
-use crate::request::standby::{self, Action, Fence, Phase, Record, Refusal, Report, Role, StandbyCommand};
+use crate::request::standby::{self, Action, Fence, Phase, Record, Refusal, Report, StandbyCommand};
 use crate::request::{Accounts, Alarm, Command, Event};
 use crate::rows::digest::DigestInput;
 use crate::table::Table;
@@ -104,9 +104,9 @@ impl State {
         if let Command::Alarm { raise: true, member, alarm: Alarm::Corrupt } = command
             && let Some(fence) = Fence::read(*member)
         {
-            // A fence on a standby would stop no writes, because its source accepts them. And the fence that once
-            // replaced this store can arrive again, after the store has been promoted.
-            return record.is_standby() || (record.role == Role::Standby && record.has_cutover_of(fence));
+            // A fence on a standby would stop no writes, because its source accepts them.
+            let is_outdated = record.has_cutover_of(fence) && !fence.is_of(record.epoch);
+            return record.is_standby() || is_outdated;
         }
         record.is_standby() && command.changes_data()
     }

@@ -11,6 +11,14 @@ use crate::request::standby::{Peer, Phase, Record, Refusal, Report, Role};
 /// The number of cutovers whose epochs are kept.
 const CUTOVERS_MAX: usize = 16;
 
+fn remember_cutover(cutovers: &mut Vec<u64>, epoch: u64) {
+    cutovers.retain(|known| *known != epoch);
+    if cutovers.len() == CUTOVERS_MAX {
+        cutovers.remove(0);
+    }
+    cutovers.push(epoch);
+}
+
 impl Applying<'_> {
     pub(super) fn begin(
         &mut self,
@@ -29,7 +37,7 @@ impl Applying<'_> {
         }
         let is_standby = former.as_ref().is_some_and(Record::is_standby);
         let mut phase = Phase::Following;
-        let mut cutovers = Vec::new();
+        let mut cutovers = former.map(|record| record.cutovers).unwrap_or_default();
         match role {
             Role::SourceOfEtcd if is_standby => return Err(Refusal::Superseded.into()),
             Role::SourceOfEtcd => {}
@@ -44,9 +52,8 @@ impl Applying<'_> {
                 // The record takes over from the fences in the same step, so no write gets in between.
                 for fence in fences {
                     self.state.alarm(false, fence.member(), Alarm::Corrupt);
-                    cutovers.push(fence.epoch());
+                    remember_cutover(&mut cutovers, fence.epoch());
                 }
-                cutovers.truncate(CUTOVERS_MAX);
                 // Clients renew their leases at the source from now on, so the remaining times here become wrong.
                 lease::reset_all(self.state)?;
                 if is_empty {
@@ -107,10 +114,7 @@ impl Applying<'_> {
         if record.phase != Phase::Following || record.difference().is_some() || epoch == 0 {
             return Err(Refusal::Superseded.into());
         }
-        if record.cutovers.len() == CUTOVERS_MAX {
-            record.cutovers.remove(0);
-        }
-        record.cutovers.push(epoch);
+        remember_cutover(&mut record.cutovers, epoch);
         self.write_record(Some(Record { phase: Phase::Fencing, epoch, ..record }));
         Ok(())
     }

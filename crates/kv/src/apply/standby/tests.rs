@@ -160,7 +160,8 @@ fn the_fence_that_replaced_a_store_cannot_stop_it_again_after_its_return() {
     assert!(store.accepts_put());
     assert!(store.accepts_fence(Fence::of(u64::MAX)));
     let promote = Action::Promote { bump: 0, forced: false };
-    for action in [begin(2), Action::BeginCutover { next_epoch: 2 }, Action::Drained, promote] {
+    // The second `begin` changes the source.
+    for action in [begin(2), begin(2), Action::BeginCutover { next_epoch: 2 }, Action::Drained, promote] {
         store.apply(action).unwrap();
     }
     assert!(!store.accepts_fence(Fence::of(u64::MAX).stopping_reads()));
