@@ -3,15 +3,15 @@
 #
 #     clients/standby-faults.sh KONTIKI ETCD ETCDUTL [CASE…]
 #
-# The cases are restored-source, rewritten-key, returning-member, hung-member and nested-transaction. The default is all
-# of them.
+# The cases are restored-source, rewritten-key, returning-member, hung-member, nested-transaction and spare-standby.
+# The default is all of them.
 set -euo pipefail
 
 kontiki=$(realpath "$1")
 etcd=$(realpath "$2")
 etcdutl=$(realpath "$3")
 cases=("${@:4}")
-[ ${#cases[@]} -gt 0 ] || cases=(restored-source rewritten-key returning-member hung-member nested-transaction)
+[ ${#cases[@]} -gt 0 ] || cases=(restored-source rewritten-key returning-member hung-member nested-transaction spare-standby)
 work=$(mktemp -d)
 # Servers 0 to 2 are the members of etcd, and server 3 is Kontiki.
 KONTIKI_SERVER=3
@@ -204,6 +204,24 @@ PYTHON
     ctl "$KONTIKI_SERVER" put later 1 >/dev/null
     eventually has 0 later
     "$kontiki" standby promote --check --from "$kontiki_url" --to "$etcd_urls" >check.log 2>&1
+}
+
+# A second standby of etcd can take over only while etcd is the primary. It uses the ports of server 1.
+case_spare_standby() {
+    local main_follower spare=(--from "$(client 0)" --to "$(client 1)")
+    set_up 1
+    main_follower=$follower
+    start 1 "m1=$(peer 1)" "$kontiki" server
+    follow "$etcd_urls" "$(client 1)"
+    kill "$follower"
+    wait "$follower" || true
+    follower=$main_follower
+    take_way_back "$etcd_urls"
+    if "$kontiki" standby promote "${spare[@]}" --ignore-clients >spare.log 2>&1; then fail 'there are two primaries'; fi
+    grep -q 'is itself a standby' spare.log || fail 'the cutover failed for another reason'
+    "$kontiki" standby promote --from "$kontiki_url" --to "$etcd_urls" >return.log 2>&1
+    [ -z "$(ctl 0 role list)" ] || fail 'etcd has kept the role of a standby'
+    "$kontiki" standby promote "${spare[@]}" >spare.log 2>&1
 }
 
 for name in "${cases[@]}"; do

@@ -56,6 +56,11 @@ pub enum StandbyError {
     )]
     SourceIsStandby,
     #[error(
+        "the source (--from) is itself a standby, or has been one: follow the Kontiki cluster that has replaced it. If \
+         this etcd is the primary again, run `etcdctl role delete {0}`"
+    )]
+    EtcdIsStandby(String),
+    #[error(
         "the source (--from) has been fenced by the cutover of another standby. If that standby was promoted, use it \
          as the source. Otherwise, run `kontiki standby abort` for it"
     )]

@@ -12,7 +12,7 @@ use super::error::StandbyError;
 use super::pair::Pair;
 use super::reads::accounts_of;
 use super::remote::{Activity, CallError, Remote};
-use super::scope;
+use super::{etcd, scope};
 
 /// An etcd without streams has no clients if it receives no request for this long.
 const QUIET: Duration = Duration::from_millis(50);
@@ -27,10 +27,13 @@ pub(super) async fn set(store: &impl Remote, fence: Fence, raise: bool) -> Resul
     store.write(&Command::Alarm { raise, member: fence.member(), alarm: Alarm::Corrupt }).await.map(drop)
 }
 
-/// Fails if the source has become a standby. It would refuse the fence, but with a less helpful error.
+/// Fails if the source has become a standby, because fencing it would not stop the writes to the real primary.
 pub(super) async fn check_source_is_primary<R: Remote>(pair: &Pair<R>) -> Result<(), StandbyError> {
-    let record = pair.source_status().await?.and_then(|status| status.record);
-    if record.is_some_and(|record| record.is_standby()) { Err(StandbyError::SourceIsStandby) } else { Ok(()) }
+    match pair.source_status().await? {
+        None => etcd::check_source_is_unmarked(pair).await,
+        Some(status) if status.record.as_ref().is_some_and(Record::is_standby) => Err(StandbyError::SourceIsStandby),
+        Some(_) => Ok(()),
+    }
 }
 
 /// Fails if another standby is cutting over, or has done so.

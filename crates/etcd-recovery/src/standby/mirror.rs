@@ -110,6 +110,7 @@ pub(super) async fn accounts_for_standby<R: Remote>(
     all: Accounts,
     mark: u64,
 ) -> Result<(Accounts, u64), StandbyError> {
+    let all = etcd::without_markers(all);
     let wanted = scope::accounts_of(prefix, all.clone());
     if prefix.is_empty() || pair.is_import || scope::has_permissions(&wanted) {
         return Ok((wanted, mark));

@@ -29,6 +29,7 @@ mod reports;
 mod scope;
 
 pub use error::{HookError, Side, StandbyError};
+pub use etcd::is_marker;
 pub use follow::{Ending, FollowOptions, follow};
 pub use pair::{Notice, Pair, status_of};
 pub use remote::{Activity, CallError, Changed, Head, Remote, Snapshot, SnapshotContents, Watch, Watched};

@@ -29,11 +29,14 @@ pub async fn check<R: Remote>(pair: &Pair<R>, terms: Terms) -> Result<u64, Stand
         Phase::Fencing | Phase::Drained | Phase::Aborting => return Err(StandbyError::CutoverInProgress),
     }
     StandbyError::check_record(&record)?;
-    let first_checks = async || {
+    let first_checks = async || -> Result<(), StandbyError> {
         check_peer(pair, &record).await?;
-        fence::check_source_is_primary(pair).await?;
         check_alarms(pair).await?;
-        if terms.fences { fence::check_no_other(pair, &record).await } else { Ok(()) }
+        if terms.fences {
+            fence::check_no_other(pair, &record).await?;
+            fence::check_source_is_primary(pair).await?;
+        }
+        Ok(())
     };
     match first_checks().await {
         // This is the first contact with the source, so the cause may be a mistake in the flags.

@@ -108,6 +108,10 @@ pub async fn promote<R: Remote>(
     };
     // An etcd cannot hold writes back, so its clients must not arrive before the decision.
     if pair.role == Role::SourceOfEtcd {
+        // This comes first, because changing a role can invalidate the tokens of clients.
+        if pair.within(LAST_LOOK, etcd::unmark(pair)).await != Some(Ok(())) {
+            pair.warn("etcd may still have the role that marks it as a standby: run this command again to remove it");
+        }
         switch()
             .await
             .map_err(|error| Failed { error: StandbyError::Switch(error), aftermath: Aftermath::Promoted })?;
@@ -252,6 +256,10 @@ impl<R: Remote> Cutover<'_, R> {
         };
         let mut open = Some(self.in_time("the standby was catching up with the source", catch_up).await?);
 
+        if self.terms.fences {
+            // This may be the continuation of a cutover whose checks ran long ago.
+            pair.persist(self.terms.timeout, async || fence::check_source_is_primary(pair).await).await?;
+        }
         // The fence of a prefix is hard to lift once an abort has finished.
         let current = pair.persist(self.terms.timeout, async || pair.record().await).await?;
         if (current.epoch, current.phase) != (record.epoch, Phase::Fencing) {

@@ -2,19 +2,25 @@
 
 use kontiki_kv::{Accounts, AuthCommand, Command, Permission};
 
+use super::marker::without_markers;
 use crate::standby::error::StandbyError;
 use crate::standby::reads::accounts_of;
 use crate::standby::remote::{CallError, Remote};
 
 pub(in crate::standby) async fn set_accounts(etcd: &impl Remote, wanted: &Accounts) -> Result<(), StandbyError> {
-    let present = accounts_of(etcd).await.map_err(StandbyError::at_standby)?;
+    let present = without_markers(accounts_of(etcd).await.map_err(StandbyError::at_standby)?);
     for change in changes(&present, wanted) {
-        match etcd.write(&Command::Auth(change)).await {
-            Ok(_) | Err(CallError::AlreadyDone) => {}
-            Err(error) => return Err(StandbyError::at_standby(error)),
-        }
+        change_accounts(etcd, change).await?;
     }
     Ok(())
+}
+
+/// Can be repeated.
+pub(super) async fn change_accounts(etcd: &impl Remote, change: AuthCommand) -> Result<(), StandbyError> {
+    match etcd.write(&Command::Auth(change)).await {
+        Ok(_) | Err(CallError::AlreadyDone) => Ok(()),
+        Err(error) => Err(StandbyError::at_standby(error)),
+    }
 }
 
 /// The commands that lead from one set of users and roles to another.

@@ -5,6 +5,7 @@
 
 mod accounts;
 mod leases;
+mod marker;
 mod revisions;
 
 use std::time::Duration;
@@ -13,6 +14,8 @@ use kontiki_kv::standby::{Fence, Phase, Refusal};
 
 pub(super) use self::accounts::set_accounts;
 pub(super) use self::leases::{RENEW_EVERY, keep_renewing, mirror_leases, renew_all};
+pub use self::marker::is_marker;
+pub(super) use self::marker::{check_source_is_unmarked, unmark, without_markers};
 pub(super) use self::revisions::replay;
 use super::error::StandbyError;
 use super::fence;
@@ -24,6 +27,8 @@ const SETTLE: Duration = Duration::from_secs(1);
 
 /// Lets the etcd accept writes. It has a fence from the cutover that replaced it, or from a follower that has stopped.
 pub(super) async fn lift_fences<R: Remote>(pair: &Pair<R>, epoch: u64) -> Result<(), StandbyError> {
+    // From now on, the marker keeps the etcd's former standbys from taking over.
+    marker::mark(pair, epoch).await?;
     let etcd = &pair.standby;
     let fences = fence::raised(etcd).await.map_err(StandbyError::at_standby)?;
     if fences.is_empty() {

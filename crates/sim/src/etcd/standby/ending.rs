@@ -3,8 +3,9 @@
 
 use std::time::Duration;
 
-use kontiki_etcd_recovery::standby::StandbyError;
+use kontiki_etcd_recovery::standby::{StandbyError, is_marker};
 use kontiki_kv::standby::Phase;
+use kontiki_kv::{Accounts, Permission};
 
 use super::clients::{self, LONG_TTL};
 use super::commands::Kind;
@@ -99,10 +100,14 @@ fn is_current(environment: &Environment, source: usize) -> bool {
     let has_same_rest = one.leases.keys().eq(other.leases.keys())
         && one.accounts.enabled == other.accounts.enabled
         && one.accounts.users == other.accounts.users
-        && one.accounts.roles == other.accounts.roles;
+        && replicated_roles(&one.accounts).eq(replicated_roles(&other.accounts));
     truth.phase(source) == Some(Phase::Following)
         && one.revision == other.revision
         && (has_same_rest || environment.scenario.has_prefix)
+}
+
+fn replicated_roles(accounts: &Accounts) -> impl Iterator<Item = &(String, Vec<Permission>)> {
+    accounts.roles.iter().filter(|(name, _)| !is_marker(name))
 }
 
 fn accepts_writes(operator: &mut Operator<'_>, side: usize) -> Result<bool, Violation> {
