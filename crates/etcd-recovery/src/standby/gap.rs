@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use kontiki_kv::KeyValue;
+use kontiki_kv::standby::Refusal;
 use sha2::{Digest, Sha256};
 
 use super::copy::PATIENCE;
@@ -62,13 +63,14 @@ pub(super) async fn lost_deletions<R: Remote>(
         // Kontiki keeps the changes of the compacted revision. Older versions of etcd drop them if they are deletions.
         None => pair.source.is_kontiki(),
     };
-    match sign_of_restore(unmatched, has_jumped, replaced + deletions.len()) {
-        Some(sign) => {
-            let difference = format!("{sign}, so it may have been restored from an older backup");
-            Err(StandbyError::Diverged { revision, difference })
-        }
-        None => Ok(deletions),
+    let Some(sign) = sign_of_restore(unmatched, has_jumped, replaced + deletions.len()) else { return Ok(deletions) };
+    // The pages were read at the standby's current revision, so they prove nothing if that has changed.
+    if pair.persist(PATIENCE, async || pair.state().await).await?.revision != revision {
+        pair.say("another follower has advanced the standby during the download");
+        return Err(Refusal::Superseded.into());
     }
+    let difference = format!("{sign}, so it may have been restored from an older backup");
+    Err(StandbyError::Diverged { revision, difference })
 }
 
 /// Says why the source's history does not continue the standby's, if it does not.
