@@ -78,6 +78,7 @@ async fn a_spare_standby_cannot_take_over_from_a_source_that_has_become_a_standb
     assert_contains(&spare.refuses("put /a 2"), "read-only standby");
     new.ctl("put /a 3");
     back.wait_until_equal();
+    assert_contains(&fails(&Replication::new(&spare, &old).command("standby abort")), "another cluster");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -425,6 +425,9 @@ async fn abort_epoch<R: Remote>(pair: &Pair<R>, epoch: Option<u64>) -> Result<bo
             _ if epoch.is_some_and(|epoch| epoch != record.epoch) => return Err(Refusal::Superseded.into()),
             // The request for an earlier fence may have arrived after that cutover was aborted.
             Phase::Copying { .. } | Phase::Following if record.prefix.is_empty() => {
+                if pair.role == Role::Standby {
+                    checks::check_peer(pair, &record).await?; // otherwise, the record is at the source itself
+                }
                 return fence::lift(pair, &record).await;
             }
             // Only this run can know that it has revoked the permissions, and not an operator or another standby.

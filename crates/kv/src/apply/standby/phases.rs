@@ -19,6 +19,14 @@ fn remember_cutover(cutovers: &mut Vec<u64>, epoch: u64) {
     cutovers.push(epoch);
 }
 
+/// An abort lifts the fences of all cutovers in its record, so the next record must not list one that has succeeded.
+fn inherited_cutovers(mut former: Record) -> Vec<u64> {
+    if former.is_promoted() {
+        former.cutovers.retain(|epoch| *epoch != former.epoch);
+    }
+    former.cutovers
+}
+
 impl Applying<'_> {
     pub(super) fn begin(
         &mut self,
@@ -37,7 +45,7 @@ impl Applying<'_> {
         }
         let is_standby = former.as_ref().is_some_and(Record::is_standby);
         let mut phase = Phase::Following;
-        let mut cutovers = former.map(|record| record.cutovers).unwrap_or_default();
+        let mut cutovers = former.map(inherited_cutovers).unwrap_or_default();
         match role {
             Role::SourceOfEtcd if is_standby => return Err(Refusal::Superseded.into()),
             Role::SourceOfEtcd => {}

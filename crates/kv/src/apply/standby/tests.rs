@@ -168,6 +168,10 @@ fn the_fence_that_replaced_a_store_cannot_stop_it_again_after_its_return() {
     assert!(store.accepts_put());
     assert!(store.accepts_fence(Fence::of(6)), "this is a new cutover");
     assert!(!store.accepts_put());
+
+    store.apply(begin(store.0.revision())).unwrap();
+    let record = store.0.reader().standby().unwrap();
+    assert!(!record.has_cutover_of(Fence::of(2)), "an abort would lift the fence of the store's former source");
 }
 
 #[test]
