@@ -3,15 +3,16 @@
 #
 #     clients/standby-faults.sh KONTIKI ETCD ETCDUTL [CASE…]
 #
-# The cases are restored-source, rewritten-key, returning-member, hung-member, nested-transaction and spare-standby.
-# The default is all of them.
+# The cases are restored-source, rewritten-key, returning-member, hung-member, nested-transaction, spare-standby and
+# outdated-follower. The default is all of them.
 set -euo pipefail
 
 kontiki=$(realpath "$1")
 etcd=$(realpath "$2")
 etcdutl=$(realpath "$3")
 cases=("${@:4}")
-[ ${#cases[@]} -gt 0 ] || cases=(restored-source rewritten-key returning-member hung-member nested-transaction spare-standby)
+[ ${#cases[@]} -gt 0 ] ||
+    cases=(restored-source rewritten-key returning-member hung-member nested-transaction spare-standby outdated-follower)
 work=$(mktemp -d)
 # Servers 0 to 2 are the members of etcd, and server 3 is Kontiki.
 KONTIKI_SERVER=3
@@ -222,6 +223,25 @@ case_spare_standby() {
     "$kontiki" standby promote --from "$kontiki_url" --to "$etcd_urls" >return.log 2>&1
     [ -z "$(ctl 0 role list)" ] || fail 'etcd has kept the role of a standby'
     "$kontiki" standby promote "${spare[@]}" >spare.log 2>&1
+}
+
+# The data moves on to a second Kontiki cluster, and from there back to etcd. Then the first follower is restarted.
+case_outdated_follower() {
+    local second
+    second=$(client 1)
+    set_up 1
+    take_way_back "$etcd_urls"
+    kill "$follower"
+    wait "$follower" || true
+    start 1 "m1=$(peer 1)" "$kontiki" server
+    follow "$kontiki_url" "$second"
+    "$kontiki" standby promote --from "$kontiki_url" --to "$second" >promote.log 2>&1
+    follow "$second" "$etcd_urls" --isolated-etcd
+    "$kontiki" standby promote --from "$second" --to "$etcd_urls" >return.log 2>&1
+    ctl 0 put returned 1 >/dev/null
+    timeout 20 "$kontiki" standby follow --from "$kontiki_url" --to "$etcd_urls" --isolated-etcd >outdated.log 2>&1 || true
+    ctl 0 put later 1 >/dev/null || fail 'the follower has fenced the primary'
+    grep -q 'fenced by the cutover of another standby' outdated.log || fail 'the follower has not said why it exits'
 }
 
 for name in "${cases[@]}"; do

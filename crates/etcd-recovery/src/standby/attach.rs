@@ -114,6 +114,9 @@ async fn attach_etcd<R: Remote>(pair: &Pair<R>) -> Result<Attached, StandbyError
     let source = pair.status().await?;
     if let Some(record) = &source.record {
         if record.role == Role::SourceOfEtcd && record.peer.cluster_id == etcd.cluster_id {
+            if !record.is_promoted() {
+                fence::check_no_other(pair, record).await?;
+            }
             let is_fenced = !fence::raised(&pair.source).await.map_err(StandbyError::at_source)?.is_empty();
             if record.phase == Phase::Following && record.difference().is_some() {
                 check_no_clients(pair).await?;

@@ -15,7 +15,7 @@ const NAME_PREFIX: &str = "kontiki-standby-of-";
 /// True if this role only marks an etcd as a standby. Such a role is not replicated.
 #[must_use]
 pub fn is_marker(role: &str) -> bool {
-    role.starts_with(NAME_PREFIX)
+    role.strip_prefix(NAME_PREFIX).is_some_and(|id| id.len() == 16 && id.bytes().all(|byte| byte.is_ascii_hexdigit()))
 }
 
 pub(in crate::standby) fn without_markers(mut accounts: Accounts) -> Accounts {
@@ -25,7 +25,7 @@ pub(in crate::standby) fn without_markers(mut accounts: Accounts) -> Accounts {
 
 /// The marker that names the Kontiki store with the record.
 async fn own_marker<R: Remote>(pair: &Pair<R>) -> Result<String, StandbyError> {
-    Ok(format!("{NAME_PREFIX}{:x}", pair.status().await?.cluster_id))
+    Ok(format!("{NAME_PREFIX}{:016x}", pair.status().await?.cluster_id))
 }
 
 fn markers_in(accounts: Accounts) -> Vec<String> {
@@ -49,6 +49,12 @@ pub(super) async fn mark<R: Remote>(pair: &Pair<R>, epoch: u64) -> Result<(), St
         change_accounts(&pair.standby, AuthCommand::RoleDelete { name }).await?;
     }
     Ok(())
+}
+
+/// False if the etcd has been promoted, or has got another source.
+pub(super) async fn is_marked<R: Remote>(pair: &Pair<R>) -> Result<bool, StandbyError> {
+    let present = markers_in(pair.standby.listed_accounts().await.map_err(StandbyError::at_standby)?);
+    Ok(present.contains(&own_marker(pair).await?))
 }
 
 /// Removes the marker from a standby that has been promoted.

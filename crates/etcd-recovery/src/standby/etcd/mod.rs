@@ -27,6 +27,11 @@ const SETTLE: Duration = Duration::from_secs(1);
 
 /// Lets the etcd accept writes. It has a fence from the cutover that replaced it, or from a follower that has stopped.
 pub(super) async fn lift_fences<R: Remote>(pair: &Pair<R>, epoch: u64) -> Result<(), StandbyError> {
+    // If another standby has replaced the source, the etcd may belong to that one now.
+    fence::check_no_other(pair, &pair.record().await?).await.map_err(|error| match error {
+        StandbyError::ForeignFence => StandbyError::SourceIsFenced, // its cutover may still be aborted
+        error => error,
+    })?;
     // From now on, the marker keeps the etcd's former standbys from taking over.
     marker::mark(pair, epoch).await?;
     let etcd = &pair.standby;
@@ -55,6 +60,9 @@ pub(super) async fn lift_fences<R: Remote>(pair: &Pair<R>, epoch: u64) -> Result
 
 /// Keeps the etcd's leases from expiring while no follower renews them.
 pub(super) async fn fence_while_idle<R: Remote>(pair: &Pair<R>) {
+    if marker::is_marked(pair).await == Ok(false) {
+        return; // it may be a primary
+    }
     if let Err(error) = fence::set(&pair.standby, Fence::of(pair.new_epoch()), true).await {
         pair.warn(format!("cannot fence etcd ({error}), so restart the follower before its leases expire"));
     }
