@@ -260,14 +260,9 @@ impl<R: Remote> Cutover<'_, R> {
             // This may be the continuation of a cutover whose checks ran long ago.
             pair.persist(self.terms.timeout, async || fence::check_source_is_primary(pair).await).await?;
         }
-        // The fence of a prefix is hard to lift once an abort has finished.
-        let current = pair.persist(self.terms.timeout, async || pair.record().await).await?;
-        if (current.epoch, current.phase) != (record.epoch, Phase::Fencing) {
-            return Err(Refusal::Superseded.into());
-        }
         let fenced_at = pair.clock.now();
         if self.terms.fences {
-            self.in_time("fencing the source", async || fence::raise(pair, record).await).await?;
+            self.in_time("fencing the source", async || self.raise_fence().await).await?;
             pair.say("the source is fenced; writes are paused");
         }
         let drain = async || {
@@ -286,6 +281,15 @@ impl<R: Remote> Cutover<'_, R> {
         drop(open);
         self.fenced_at = Some(fenced_at);
         Ok(())
+    }
+
+    /// Every attempt looks for an abort first, because the fence of a prefix is hard to lift once that has finished.
+    async fn raise_fence(&self) -> Result<(), StandbyError> {
+        let current = self.pair.record().await?;
+        if current.epoch != self.record.epoch || !matches!(current.phase, Phase::Fencing | Phase::Drained) {
+            return Err(Refusal::Superseded.into());
+        }
+        fence::raise(self.pair, &self.record).await
     }
 
     /// The checks have compared all keys, and each revision since then has been checked against the one before it.
@@ -370,7 +374,7 @@ impl<R: Remote> Cutover<'_, R> {
         let pair = self.pair;
         let drain = async || {
             // Permissions do not say which cutover they belong to, so a late request of an abort may have restored some.
-            fence::raise(pair, &self.record).await?;
+            self.raise_fence().await?;
             if fence::is_prefix_open(pair, &self.record.prefix).await? {
                 return Err(StandbyError::AccountsChanged);
             }
