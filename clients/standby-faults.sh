@@ -236,6 +236,9 @@ case_outdated_follower() {
     start 1 "m1=$(peer 1)" "$kontiki" server
     follow "$kontiki_url" "$second"
     "$kontiki" standby promote --from "$kontiki_url" --to "$second" >promote.log 2>&1
+    # As long as etcd has no other source, the first follower keeps its leases alive.
+    timeout 3 "$kontiki" standby follow --from "$kontiki_url" --to "$etcd_urls" --isolated-etcd >waiting.log 2>&1 || true
+    grep -q '^Stopped' waiting.log || fail 'the follower has not waited'
     follow "$second" "$etcd_urls" --isolated-etcd
     "$kontiki" standby promote --from "$second" --to "$etcd_urls" >return.log 2>&1
     ctl 0 put returned 1 >/dev/null

@@ -5,6 +5,7 @@ use kontiki_kv::standby::{Action, Peer, Phase, Record, Role, Status, TEXT_BYTES_
 
 use super::compare::{Pace, compare};
 use super::error::{StandbyError, shown};
+use super::etcd::is_marked;
 use super::fence;
 use super::follow::FollowOptions;
 use super::pair::Pair;
@@ -115,7 +116,11 @@ async fn attach_etcd<R: Remote>(pair: &Pair<R>) -> Result<Attached, StandbyError
     if let Some(record) = &source.record {
         if record.role == Role::SourceOfEtcd && record.peer.cluster_id == etcd.cluster_id {
             if !record.is_promoted() {
-                fence::check_no_other(pair, record).await?;
+                match fence::check_no_other(pair, record).await {
+                    // The other cutover may still be aborted, so the etcd's leases must be renewed meanwhile.
+                    Err(StandbyError::ForeignFence) if is_marked(pair).await? => {}
+                    result => result?,
+                }
             }
             let is_fenced = !fence::raised(&pair.source).await.map_err(StandbyError::at_source)?.is_empty();
             if record.phase == Phase::Following && record.difference().is_some() {

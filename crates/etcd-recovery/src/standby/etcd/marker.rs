@@ -52,7 +52,7 @@ pub(super) async fn mark<R: Remote>(pair: &Pair<R>, epoch: u64) -> Result<(), St
 }
 
 /// False if the etcd has been promoted, or has got another source.
-pub(super) async fn is_marked<R: Remote>(pair: &Pair<R>) -> Result<bool, StandbyError> {
+pub(in crate::standby) async fn is_marked<R: Remote>(pair: &Pair<R>) -> Result<bool, StandbyError> {
     let present = markers_in(pair.standby.listed_accounts().await.map_err(StandbyError::at_standby)?);
     Ok(present.contains(&own_marker(pair).await?))
 }

@@ -15,7 +15,7 @@ use kontiki_kv::standby::{Fence, Phase, Refusal};
 pub(super) use self::accounts::set_accounts;
 pub(super) use self::leases::{RENEW_EVERY, keep_renewing, mirror_leases, renew_all};
 pub use self::marker::is_marker;
-pub(super) use self::marker::{check_source_is_unmarked, unmark, without_markers};
+pub(super) use self::marker::{check_source_is_unmarked, is_marked, unmark, without_markers};
 pub(super) use self::revisions::replay;
 use super::error::StandbyError;
 use super::fence;
@@ -60,7 +60,7 @@ pub(super) async fn lift_fences<R: Remote>(pair: &Pair<R>, epoch: u64) -> Result
 
 /// Keeps the etcd's leases from expiring while no follower renews them.
 pub(super) async fn fence_while_idle<R: Remote>(pair: &Pair<R>) {
-    if marker::is_marked(pair).await == Ok(false) {
+    if is_marked(pair).await == Ok(false) {
         return; // it may be a primary
     }
     if let Err(error) = fence::set(&pair.standby, Fence::of(pair.new_epoch()), true).await {
