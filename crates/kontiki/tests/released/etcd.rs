@@ -5,6 +5,16 @@ use crate::support::Cluster;
 
 const ROOT: &str = "--user=root:rootpw";
 
+/// Starts the members on their recorded data directories.
+async fn started(fixture: &Fixture) -> Cluster {
+    let mut cluster = Cluster::prepare(3, &[]);
+    for index in 0..cluster.size() {
+        std::fs::rename(fixture.data_dir(index), cluster.data_dir(index)).unwrap();
+    }
+    cluster.start_all().await;
+    cluster
+}
+
 /// Runs a restore command for a single new member, and starts that member.
 async fn restored(fixture: &Fixture, command: &str) -> Cluster {
     let mut cluster = Cluster::prepare(1, &[]);
@@ -19,11 +29,7 @@ async fn restored(fixture: &Fixture, command: &str) -> Cluster {
 #[tokio::test(flavor = "multi_thread")]
 async fn released_members_keep_their_keys_users_leases_and_tenants() {
     for fixture in Fixture::all("etcd") {
-        let mut cluster = Cluster::prepare(3, &[]);
-        for index in 0..cluster.size() {
-            std::fs::rename(fixture.data_dir(index), cluster.data_dir(index)).unwrap();
-        }
-        cluster.start_all().await;
+        let mut cluster = started(&fixture).await;
         // Each member answers from its own state.
         for endpoint in cluster.endpoints() {
             for queries in ["default tenant", "shop", "other tenants"] {
@@ -64,5 +70,31 @@ async fn released_encrypted_backups_restore_a_point_in_time_and_a_tenant() {
         fixture.assert_matches("default tenant", &endpoint);
         fixture.run(&format!("tenant restore shop {FROM_BACKUPS} {ROOT} --endpoints={endpoint}"));
         fixture.assert_matches("shop", &endpoint);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_released_standby_catches_up_and_is_promoted() {
+    for fixture in Fixture::since("0.1.3", "etcd") {
+        let cluster = started(&fixture).await;
+        for endpoint in cluster.endpoints() {
+            fixture.assert_matches("standby", &endpoint);
+        }
+        let endpoint = cluster.client_url(0);
+        fixture.retry(&format!("ctl --tenant=shop put 0 new --endpoints={endpoint}"));
+        fixture.run(&format!("standby promote --from={endpoint} --from-tenant=shop --to={endpoint} --tenant=standby"));
+        let put = format!("ctl --tenant=standby put 0 newer --prev-kv --endpoints={endpoint}");
+        assert_eq!(fixture.run(&put), "OK\n0\nnew\n");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn released_backups_restore_all_tenants_with_their_settings_and_change_logs() {
+    for fixture in Fixture::since("0.1.3", "etcd") {
+        let cluster = restored(&fixture, &format!("backup restore {FROM_BACKUPS}")).await;
+        let endpoint = cluster.client_url(0);
+        fixture.run(&format!("tenant restore --all {FROM_BACKUPS} {ROOT} --endpoints={endpoint}"));
+        fixture.assert_matches("shop", &endpoint);
+        fixture.assert_matches("shop's settings", &endpoint);
     }
 }

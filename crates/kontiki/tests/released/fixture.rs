@@ -23,7 +23,12 @@ pub struct Fixture {
 impl Fixture {
     /// The fixtures of `etcd` or `sharded` from every release since 0.1.2. A release without them fails the test.
     pub fn all(store: &str) -> impl Iterator<Item = Fixture> {
-        releases_since("0.1.2").into_iter().map(move |release| {
+        Fixture::since("0.1.2", store)
+    }
+
+    /// The same for what only this release and later ones have recorded.
+    pub fn since(version: &str, store: &str) -> impl Iterator<Item = Fixture> {
+        releases_since(version).into_iter().map(move |release| {
             let path = format!("{}/tests/released/{}-{store}.tar.gz", env!("CARGO_MANIFEST_DIR"), release.commit);
             let file = File::open(&path).unwrap_or_else(|error| panic!("{path}: {error}; see RELEASING.md"));
             let directory = tempfile::tempdir().unwrap();

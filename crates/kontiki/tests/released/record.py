@@ -5,7 +5,7 @@
 
 It writes these files next to itself:
 
-    COMMIT-etcd.tar.gz      three members with tenants after `kill -9`, a snapshot, and encrypted backups with their change log
+    COMMIT-etcd.tar.gz      three members with tenants and a standby after `kill -9`, a snapshot, and encrypted backups with their change log
     COMMIT-sharded.tar.gz   three stores after `kill -9`, a backup file, and encrypted backups with their change log
     COMMIT-surface.txt      the commands, their flags, and the etcd store's metrics
 
@@ -22,7 +22,7 @@ import tempfile
 import time
 import urllib.request
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -88,9 +88,12 @@ class Release:
             sys.exit(f"kontiki {line} printed no {missing}, so the fixture would check too little")
         return {"command": line, "output": output}
 
+    def cluster(self, lines: list[str], stop: signal.Signals) -> AbstractContextManager[None]:
+        return self.running([f"{line} --log-level=error" for line in lines], stop)
+
     @contextmanager
-    def cluster(self, lines: list[str], stop: signal.Signals) -> Iterator[None]:
-        processes = [subprocess.Popen([self.binary, *line.split(), "--log-level=error"], cwd=self.directory, env={}) for line in lines]
+    def running(self, lines: list[str], stop: signal.Signals) -> Iterator[None]:
+        processes = [subprocess.Popen([self.binary, *line.split()], cwd=self.directory, env={}) for line in lines]
         try:
             yield
         finally:
@@ -140,6 +143,14 @@ def record_etcd(release: Release, file: Path) -> list[str]:
     default = f"ctl {ROOT}"
     shop = "ctl --tenant=shop"
     locked = f"ctl --tenant=locked {ROOT}"
+    standby = "ctl --tenant=standby"
+    replication = f"--from={','.join(CLIENTS)} --from-tenant=shop --to={','.join(CLIENTS)} --tenant=standby"
+
+    def replicate_shop() -> None:
+        with release.running([f"standby follow {replication}"], signal.SIGTERM):
+            revision = release.json(f"{shop} get a")["header"]["revision"]
+            release.wait_for(f"{standby} get a", lambda response: response["header"]["revision"] == revision)
+            release.wait_for(f"standby status {replication}")
 
     # An orderly stop makes a checkpoint, so this half of the data is in the state files.
     with release.cluster(members, signal.SIGTERM):
@@ -147,6 +158,8 @@ def record_etcd(release: Release, file: Path) -> list[str]:
         release.run("tenant create locked")
         release.run("tenant create shop --quota=1GiB --watches=77 --admit=locked")
         release.run("tenant create gone")
+        release.run("tenant create standby")
+        release.run("tenant set shop --certificates-since=2020-01-01T00:00:00Z")
         for ctl in "ctl", "ctl --tenant=locked":
             for line in "user add root:rootpw", "user grant-role root root", "auth enable":
                 release.run(f"{ctl} {line}")
@@ -158,18 +171,24 @@ def record_etcd(release: Release, file: Path) -> list[str]:
         revision = release.json(f"{default} put leased value --lease={lease}")["header"]["revision"]
         release.run(f"{default} compaction 3")
         earlier = [etcd_keys(release, default)]
+        replicate_shop()
         undeleted = [etcd_keys(release, "ctl --tenant=gone")]
         release.run(f"tenant delete gone --keep={DECADES_IN_SECONDS}s {ROOT}")
 
     # This half is only in the log.
     with release.cluster(members, signal.SIGKILL):
         release.wait_for(f"ctl status {ROOT}")
+        # The writes of the tenant that follow this backup are in its change log.
+        release.run("backup now --tenant=shop --to=backups --age-key-file=backup.key")
         for ctl in default, shop, locked:
             write_etcd_keys(release, ctl, "second")
+        replicate_shop()
         last = release.json(f"{default} put last value")["header"]["revision"]
         release.wait_for(f"backup list {FROM_BACKUPS}", lambda listed: f'"to_revision": {last}' in json.dumps(listed))
         release.run(f"snapshot save snapshot.db {ROOT} --endpoints={CLIENTS[0]}")
-        release.run("backup now --tenant=shop --to=backups --age-key-file=backup.key")
+        shop_revision = release.json(f"{shop} get a")["header"]["revision"]
+        from_shop = FROM_BACKUPS.replace("backups", "backups/tenants/shop")
+        release.wait_for(f"backup list {from_shop}", lambda listed: f'"to_revision": {shop_revision}' in json.dumps(listed))
         queries = {
             "default tenant": [
                 etcd_keys(release, default),
@@ -187,6 +206,8 @@ def record_etcd(release: Release, file: Path) -> list[str]:
                 release.query(f"{locked} auth status", "enabled"),
                 etcd_keys(release, locked),
             ],
+            "shop's settings": [release.query(f"tenant show shop {ROOT}", "admits", "limits", "quota_bytes", "certificates_since_ms")],
+            "standby": [etcd_keys(release, standby), etcd_keys(release, standby, "--rev=5")],
             "undeleted": undeleted,
             "earlier revision": revision,
         }
@@ -234,6 +255,10 @@ def record_sharded(release: Release, file: Path) -> None:
         write_sharded_keys(release, SPACES, "first")
         release.run(f"ranges put --keyspace=shop expiring value --ttl={DECADES_IN_SECONDS}")
         release.run("ranges split --keyspace=shop --txn h")
+        release.run("ranges keyspace create gone")
+        release.run("ranges put --keyspace=gone --txn key value")
+        undeleted = [release.query("ranges scan --keyspace=gone --txn", "pairs", "key", "value")]
+        release.run(f"ranges keyspace delete gone --keep={DECADES_IN_SECONDS}s")
         release.run("ranges backups now")
 
     # This half is only in the log. The second backup is incremental, and the last writes are only in the change log.
@@ -254,6 +279,7 @@ def record_sharded(release: Release, file: Path) -> None:
             "layout": [release.query(f"ranges locate --keyspace=shop --txn {key}", "id", "start", "end", "hex") for key in "akt"],
             "earlier": earlier,
             "earlier timestamp": timestamp,
+            "undeleted": undeleted,
             "metrics": metrics(),
         }
     release.archive(file, queries)

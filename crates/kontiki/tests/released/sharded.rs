@@ -4,6 +4,21 @@ use super::fixture::{FROM_BACKUPS, Fixture};
 use crate::stores::cluster::Store;
 use crate::support::{http_get, wait_for};
 
+/// Starts the stores on their recorded data directories.
+fn started(fixture: &Fixture) -> [Store; 3] {
+    let mut stores = [(); 3].map(|()| Store::new());
+    let addresses = stores.each_ref().map(|store| store.address.clone());
+    let join = format!("--join={}", addresses.join(","));
+    // Some of the recorded metrics exist only with scheduled backups.
+    let backup_to = format!("--backup-to={}", stores[0].place().join("backups").display());
+    for (index, store) in stores.iter_mut().enumerate() {
+        std::fs::rename(fixture.data_dir(index), store.data_dir()).unwrap();
+        store.start(&[&join, &backup_to, &format!("--zone=z{index}")]);
+    }
+    stores.iter_mut().for_each(Store::until_ready);
+    stores
+}
+
 /// Runs a restore command against a new cluster of one store.
 fn restored(fixture: &Fixture, command: &str) -> Store {
     let store = Store::ready(&[]);
@@ -14,17 +29,8 @@ fn restored(fixture: &Fixture, command: &str) -> Store {
 #[tokio::test(flavor = "multi_thread")]
 async fn released_stores_keep_their_keys_keyspaces_ranges_and_metrics() {
     for fixture in Fixture::all("sharded") {
-        let mut stores = [(); 3].map(|()| Store::new());
-        let addresses = stores.each_ref().map(|store| store.address.clone());
-        let join = format!("--join={}", addresses.join(","));
-        // Some of the recorded metrics exist only with scheduled backups.
-        let backup_to = format!("--backup-to={}", stores[0].place().join("backups").display());
-        for (index, store) in stores.iter_mut().enumerate() {
-            std::fs::rename(fixture.data_dir(index), store.data_dir()).unwrap();
-            store.start(&[&join, &backup_to, &format!("--zone=z{index}")]);
-        }
-        stores.iter_mut().for_each(Store::until_ready);
-        let endpoint = &addresses[0];
+        let stores = started(&fixture);
+        let endpoint = &stores[0].address;
         fixture.assert_matches("latest", endpoint);
         fixture.assert_matches("layout", endpoint);
 
@@ -63,5 +69,14 @@ fn released_encrypted_backups_restore_a_point_in_time() {
         fixture.assert_matches("earlier", &earlier.address);
         let latest = restored(&fixture, &format!("ranges backups restore {FROM_BACKUPS}"));
         fixture.assert_matches("latest", &latest.address);
+    }
+}
+
+#[test]
+fn a_keyspace_that_a_release_has_deleted_is_recovered() {
+    for fixture in Fixture::since("0.1.3", "sharded") {
+        let stores = started(&fixture);
+        fixture.retry(&format!("ranges keyspace undelete gone --endpoints={}", stores[0].address));
+        fixture.assert_matches("undeleted", &stores[0].address);
     }
 }
