@@ -8,11 +8,12 @@
 use std::fmt::Debug;
 use std::future::{Future, poll_fn};
 use std::pin::{Pin, pin};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 use std::thread::Thread;
 use std::time::{Duration, Instant};
 
+use kontiki_sync::RwLock;
 use kontiki_world::{Clock, Entropy, RealClock, RealEntropy};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, oneshot};
@@ -130,12 +131,12 @@ impl Host {
 
     /// Ends all present and future waits with [`Interrupted::Stopped`]. Call it before the runtime shuts down.
     pub fn stop(&self) {
-        *self.stop.is_set.write().unwrap_or_else(PoisonError::into_inner) = true;
+        *self.stop.is_set.write() = true;
         self.stop.changed.notify_waiters();
     }
 
     pub fn is_stopped(&self) -> bool {
-        *self.stop.is_set.read().unwrap_or_else(PoisonError::into_inner)
+        *self.stop.is_set.read()
     }
 
     /// Blocks the calling thread until a future is ready.
@@ -148,7 +149,7 @@ impl Host {
         let mut future = pin!(future);
         let mut stopped = pin!(self.stop.changed.notified());
         let unless_stopped = poll_fn(|context| {
-            let is_stopped = self.stop.is_set.read().unwrap_or_else(PoisonError::into_inner);
+            let is_stopped = self.stop.is_set.read();
             if *is_stopped || stopped.as_mut().poll(context).is_ready() {
                 return Poll::Ready(Err(Interrupted::Stopped));
             }

@@ -18,7 +18,6 @@ mod corruption;
 mod error;
 mod handle;
 mod layout;
-pub mod lock;
 pub mod planted;
 mod sums;
 #[cfg(test)]
@@ -27,14 +26,14 @@ mod write_buffer;
 
 use std::fmt;
 use std::io;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, OnceLock, RwLock};
 
+use kontiki_sync::{Mutex, MutexGuard, RwLock};
 use redb::StorageBackend;
 
 use copies::{CONTENT_MAX, Choice, Header, HeaderCopy, choose, read_copy};
 use layout::{BLOCK, BLOCK_LEN, HEAD_LEN, PER_GROUP};
-use lock::{lock, read, write};
 use planted::{bug, planted};
 use sums::{Group, Sums, UNWRITTEN, seal};
 use write_buffer::WriteBuffer;
@@ -193,7 +192,7 @@ impl Sealed {
     }
 
     fn head(&self) -> MutexGuard<'_, Head> {
-        lock(&self.head)
+        self.head.lock()
     }
 
     fn note(&self, damage: BlockDamage) -> io::Error {
@@ -219,7 +218,7 @@ impl Sealed {
         let (group, first) = layout::group_of(block);
         let found: Vec<u32> =
             out.chunks_exact(BLOCK).zip(block..).map(|(data, block)| seal(self.salt, block, data)).collect();
-        let sums = read(&self.sums);
+        let sums = self.sums.read();
         let Some(group) = sums.group(group) else { return Err(damage(0, DamageKind::Missing)) };
         let expected = group.entries(first, found.len());
         match found.iter().zip(expected).position(|(found, expected)| found != expected) {
@@ -231,9 +230,9 @@ impl Sealed {
 
     /// Loads the checksums of a group.
     fn load(&self, group: u64) -> io::Result<()> {
-        if read(&self.sums).group(group).is_none() {
+        if self.sums.read().group(group).is_none() {
             let loaded = self.read_sums(group)?;
-            write(&self.sums).load(group, loaded);
+            self.sums.write().load(group, loaded);
         }
         Ok(())
     }
@@ -256,11 +255,11 @@ impl Sealed {
             // While this lock is held, nothing is synced, and the file does not become shorter. It is taken for one
             // group at a time, so that a checkpoint waits for one read at most.
             let _head = self.head();
-            if read(&self.sums).group(group).is_none_or(Group::is_dirty) {
+            if self.sums.read().group(group).is_none_or(Group::is_dirty) {
                 continue;
             }
             let found = self.read_sums(group)?;
-            let mut sums = write(&self.sums);
+            let mut sums = self.sums.write();
             if sums.group(group).is_some_and(|known| !known.is_dirty() && !known.agrees(&found)) {
                 sums.rewrite(group);
                 mended += 1;
@@ -289,7 +288,7 @@ impl Sealed {
 
     fn is_unwritten(&self, block: u64) -> bool {
         let (group, within) = layout::group_of(block);
-        read(&self.sums).group(group).is_some_and(|group| group.entries(within, 1) == [UNWRITTEN])
+        self.sums.read().group(group).is_some_and(|group| group.entries(within, 1) == [UNWRITTEN])
     }
 
     /// Splits a range of blocks into parts, each within one group: the first block, and the range of bytes.
@@ -379,7 +378,7 @@ impl Sealed {
             self.load(group)?;
             let found = data.chunks_exact(BLOCK).zip(block..);
             let found: Vec<u32> = found.map(|(data, block)| seal(self.salt, block, data)).collect();
-            write(&self.sums).set(group, first, &found);
+            self.sums.write().set(group, first, &found);
             let written = self.raw.write(layout::offset_of(block), data);
             // redb ignores the error if a reader did this write to make room in the cache. Other blocks that were
             // written with it may be lost too, so the checkpoint must not succeed.
@@ -409,7 +408,7 @@ impl Sealed {
         self.accepts_writes()?;
         let mut head = self.head();
         let only_header = !self.data_written.swap(false, Ordering::AcqRel);
-        let dirty = write(&self.sums).take_dirty();
+        let dirty = self.sums.write().take_dirty();
         for (group, block) in dirty {
             self.raw.write(layout::sums_offset(group), &block)?;
         }
@@ -452,7 +451,7 @@ impl Sealed {
         }
         if blocks < self.blocks() {
             self.blocks.store(blocks, Ordering::Release);
-            write(&self.sums).cut(blocks.saturating_sub(1));
+            self.sums.write().cut(blocks.saturating_sub(1));
             return self.raw.set_len(layout::file_len(blocks));
         }
         drop(head); // growing may wait for space

@@ -105,7 +105,7 @@ fn a_checkpoint_between_reading_and_comparing_is_not_damage() {
         let sealed = weak.upgrade().unwrap();
         let round = counted.fetch_add(1, Ordering::SeqCst);
         sealed.write(2 * BLOCK_LEN, &[2 + round as u8; BLOCK])?;
-        let waits = sealed.head.try_lock().is_err();
+        let waits = sealed.head.try_lock().is_none();
         if waits { Ok(()) } else { sealed.sync_data() }
     };
     assert!(raw.on_read.set(Box::new(on_read)).is_ok());

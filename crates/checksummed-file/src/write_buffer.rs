@@ -9,13 +9,12 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::Bound;
-use std::sync::{Mutex, RwLock};
 
 use bytes::Bytes;
+use kontiki_sync::{Mutex, RwLock};
 use redb::StorageBackend;
 
 use crate::layout::BLOCK;
-use crate::lock::{lock, read, write};
 
 /// How many written blocks are collected in memory.
 #[derive(Clone, Copy, Debug)]
@@ -58,11 +57,11 @@ impl WriteBuffer {
     /// Reads whole blocks. No other thread writes these blocks meanwhile.
     pub(crate) fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
         let end = offset + out.len() as u64;
-        if read(&self.blocks).range(offset..end).next().is_none() {
+        if self.blocks.read().range(offset..end).next().is_none() {
             return self.file.read(offset, out);
         }
         for (block, out) in (offset..).step_by(BLOCK).zip(out.chunks_mut(BLOCK)) {
-            let held = read(&self.blocks).get(&block).map(|held| out.copy_from_slice(&held[..out.len()]));
+            let held = self.blocks.read().get(&block).map(|held| out.copy_from_slice(&held[..out.len()]));
             held.map_or_else(|| self.file.read(block, out), Ok)?;
         }
         Ok(())
@@ -70,12 +69,12 @@ impl WriteBuffer {
 
     /// Writes whole blocks.
     pub(crate) fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        let mut blocks = write(&self.blocks);
+        let mut blocks = self.blocks.write();
         blocks.extend((offset..).step_by(BLOCK).zip(data.chunks(BLOCK).map(Bytes::copy_from_slice)));
         let is_full = blocks.len() >= self.limits.blocks_max;
         drop(blocks);
         match self.written_up_to.try_lock() {
-            Ok(mut after) if is_full => self.write_portion(&mut after),
+            Some(mut after) if is_full => self.write_portion(&mut after),
             _ => Ok(()),
         }
     }
@@ -101,14 +100,14 @@ impl WriteBuffer {
 
     fn next_portion(&self, after: Option<u64>) -> Vec<(u64, Bytes)> {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
-        let blocks = read(&self.blocks);
+        let blocks = self.blocks.read();
         let next = blocks.range((from, Bound::Unbounded)).take(self.limits.portion);
         next.map(|(offset, block)| (*offset, block.clone())).collect()
     }
 
     /// Removes blocks that the file has now, except those that were written again meanwhile.
     fn remove(&self, portion: &[(u64, Bytes)]) {
-        let mut blocks = write(&self.blocks);
+        let mut blocks = self.blocks.write();
         for (offset, block) in portion {
             if blocks.get(offset).is_some_and(|held| held.as_ptr() == block.as_ptr()) {
                 blocks.remove(offset);
@@ -121,17 +120,17 @@ impl WriteBuffer {
     }
 
     pub(crate) fn sync_data(&self) -> io::Result<()> {
-        let mut after = lock(&self.written_up_to);
+        let mut after = self.written_up_to.lock();
         *after = None;
-        while !read(&self.blocks).is_empty() {
+        while !self.blocks.read().is_empty() {
             self.write_portion(&mut after)?;
         }
         self.file.sync_data()
     }
 
     pub(crate) fn set_len(&self, len: u64) -> io::Result<()> {
-        let _writing = lock(&self.written_up_to);
-        write(&self.blocks).split_off(&len);
+        let _writing = self.written_up_to.lock();
+        self.blocks.write().split_off(&len);
         self.file.set_len(len)
     }
 

@@ -7,9 +7,9 @@
 use std::fmt::{self, Write as _};
 use std::fs::File;
 use std::io::Write as _;
-use std::sync::{Mutex, PoisonError};
 use std::time::SystemTime;
 
+use kontiki_sync::Mutex;
 use tracing::field::{Field, Visit};
 use tracing::level_filters::LevelFilter;
 use tracing::{Event, Level, Metadata, Subscriber};
@@ -157,7 +157,7 @@ impl Sink {
             Sink::Stderr => std::io::stderr().lock().write_all(line.as_bytes()),
             Sink::Stdout => std::io::stdout().lock().write_all(line.as_bytes()),
             Sink::File(file) => (&*file).write_all(line.as_bytes()),
-            Sink::Rotated(file) => file.lock().unwrap_or_else(PoisonError::into_inner).write(line.as_bytes()),
+            Sink::Rotated(file) => file.lock().write(line.as_bytes()),
         };
     }
 }

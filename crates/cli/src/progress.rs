@@ -1,9 +1,9 @@
 //! Shows the progress of long operations on standard error, if that is a terminal.
 
 use std::io::{IsTerminal as _, Write as _};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use kontiki_sync::{Mutex, MutexGuard};
 use rustix::termios::tcgetwinsize;
 
 /// Shortest time between two updates.
@@ -88,7 +88,7 @@ impl Progress {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

@@ -7,8 +7,8 @@
 //! There is an adapter for each group, and there can be very many. So it has no thread, task, timer or channel, and
 //! allocates only while something happens in its group.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -18,6 +18,7 @@ use kontiki_engine::{
     StateMachine as EngineMachine,
 };
 use kontiki_raft::{Configuration, Exclusion, GroupId, Index, Leadership, LogPosition, NodeId, ReadId, SnapshotMeta};
+use kontiki_sync::Mutex;
 
 use crate::adapter::checkpoints::{Capture, Retry};
 use crate::adapter::common::{Common, Signal};
@@ -39,7 +40,6 @@ use crate::state::State;
 use crate::states::Checkpoint;
 use crate::states::save::{self, SMALL_BYTES};
 use crate::task_queue::{Task, TaskQueue};
-use crate::waiting::lock;
 
 mod checkpoints;
 pub mod common;
@@ -246,7 +246,7 @@ impl<M: BatchMachine> Adapter<M> {
         let Some(last) = entries.last() else { return };
         // Raft's own entries are all that most of many groups ever get. An idle task queue stays idle, unless a local
         // read comes.
-        if bytes == 0 && !self.common.is_durable() && lock(&self.replica.task_queue).state().is_some() {
+        if bytes == 0 && !self.common.is_durable() && self.replica.task_queue.lock().state().is_some() {
             self.replica.note_applied(last.index, 0, Vec::new());
         } else {
             submit(&self.common, &self.replica, Task::Apply(entries, bytes));
@@ -296,7 +296,7 @@ impl<M: BatchMachine> EngineMachine for Adapter<M> {
         let is_leaving = self.common.is_durable() && self.replica.is_closed();
         !is_leaving
             && self.work.as_ref().is_none_or(|work| work.capture.is_none())
-            && has_room(&lock(&self.replica.task_queue))
+            && has_room(&self.replica.task_queue.lock())
     }
 
     fn unsaved_bytes(&self) -> u64 {
@@ -369,7 +369,7 @@ impl<M: BatchMachine> EngineMachine for Adapter<M> {
         }
         let scrub = Arc::clone(self.work().scrub.get_or_insert_default());
         Some(Box::new(move || {
-            check_part(&common.states, group, saved, &mut lock(&scrub)).or_else(|file| {
+            check_part(&common.states, group, saved, &mut scrub.lock()).or_else(|file| {
                 // If the adapter has dropped the scrub, there is another file, and the damage was in the old one.
                 let is_current = Arc::strong_count(&scrub) > 1;
                 if is_current { Err(file.of(group)) } else { Ok(ScrubbedState::default()) }
@@ -550,7 +550,7 @@ impl<M: BatchMachine> EngineMachine for Adapter<M> {
 
     /// A split that waits needs this replica's log, and files must not be deleted while they are in use.
     fn may_be_removed(&self) -> bool {
-        let is_writing = self.common.is_durable() && lock(&self.replica.task_queue).is_busy();
+        let is_writing = self.common.is_durable() && self.replica.task_queue.lock().is_busy();
         !is_writing
             && !self.common.views.are_open(self.group())
             && self.work.as_ref().is_none_or(|work| work.born.is_none())

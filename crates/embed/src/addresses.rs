@@ -7,10 +7,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use kontiki_raft::{Index, NodeId};
+use kontiki_sync::Mutex;
 use kontiki_tls::Connector;
 use kontiki_transport::{Transport, ask};
 use kontiki_world::Disk;
@@ -18,7 +19,6 @@ use kontiki_world::Disk;
 use crate::adapter::common::Common;
 use crate::checked::{Reader, replace};
 use crate::replica::Status;
-use crate::waiting::lock;
 
 const LOOK_AGAIN: Duration = Duration::from_millis(200);
 /// Time between two rounds of questions while a member cannot be reached, and the time limit of each question.
@@ -136,14 +136,14 @@ impl Introductions {
     /// only member that knows the way to a new voter could fail, and take the majority with it.
     pub async fn until_known(&self, learner: NodeId, voters: &[NodeId]) {
         let deadline = Instant::now() + 3 * ASK_AGAIN;
-        while !lock(&self.done).contains(&learner) {
+        while !self.done.lock().contains(&learner) {
             let told: Book = self.transport.upgrade().iter().flat_map(|it| it.told_addresses()).collect();
             if let Some(address) = told.get(&learner) {
                 let known = decode(&ask(address, self.connector.as_deref(), ASK_AGAIN).await.unwrap_or_default());
                 let is_known = voters.iter().all(|id| !told.contains_key(id) || known.contains_key(id));
                 // A learner of an earlier release never says.
                 if is_known || Instant::now() >= deadline {
-                    lock(&self.done).insert(learner);
+                    self.done.lock().insert(learner);
                     return;
                 }
             } else if Instant::now() >= deadline {

@@ -23,7 +23,6 @@ use crate::conflict::Conflict;
 use crate::context::NodeContext;
 use crate::entry::{self, COMMAND_BYTES_MAX, Proposer, Request};
 use crate::replica::{Members, Replica, Status};
-use crate::waiting::lock;
 
 /// Longer timeouts would overflow the clocks.
 pub const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);
@@ -99,7 +98,7 @@ impl<M: BatchMachine> Caller<M> {
         // Such a caller would give up before its result, and send the next command. So the log would grow without end.
         let Status { applied, committed, .. } = replica.status();
         let is_late = || {
-            lock(&replica.task_queue).delay(applied, committed, context.clock.now()) > context.settings.request_timeout
+            replica.task_queue.lock().delay(applied, committed, context.clock.now()) > context.settings.request_timeout
         };
         if committed > applied && is_late() { Err(CallError::Overloaded) } else { Ok(()) }
     }

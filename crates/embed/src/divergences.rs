@@ -3,16 +3,16 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
-use std::sync::{Arc, Mutex};
 
 use kontiki_raft::{Configuration, GroupId, Index, NodeId};
+use kontiki_sync::Mutex;
 use kontiki_world::Disk;
 
 use crate::checked::{read_rows, write_rows};
 use crate::digests::Divergence;
 use crate::error::StartError;
-use crate::waiting::lock;
 
 pub struct Divergences {
     known: Mutex<BTreeMap<GroupId, Vec<Known>>>,
@@ -51,12 +51,12 @@ impl Divergences {
 
     /// The earliest divergence of a group.
     pub fn of(&self, group: GroupId) -> Option<Divergence> {
-        lock(&self.known).get(&group)?.iter().map(|known| known.divergence).min_by_key(|divergence| divergence.index)
+        self.known.lock().get(&group)?.iter().map(|known| known.divergence).min_by_key(|divergence| divergence.index)
     }
 
     /// Keeps the earliest divergence from each member. True if this one is new.
     pub fn add(&self, group: GroupId, divergence: Divergence, resolvable_after: Index) -> bool {
-        let mut groups = lock(&self.known);
+        let mut groups = self.known.lock();
         let all = groups.entry(group).or_default();
         let is_same_member = |known: &Known| known.divergence.member == divergence.member;
         if all.iter().any(|known| is_same_member(known) && known.divergence.index <= divergence.index) {
@@ -70,7 +70,7 @@ impl Divergences {
 
     /// Forgets the divergences that the configuration at `index` resolves. True if there were any.
     pub fn resolve(&self, group: GroupId, index: Index, members: &Configuration) -> bool {
-        let mut groups = lock(&self.known);
+        let mut groups = self.known.lock();
         let Some(all) = groups.get_mut(&group) else { return false };
         let before = all.len();
         all.retain(|known| index <= known.resolvable_after || members.is_member(known.divergence.member));
@@ -79,19 +79,19 @@ impl Divergences {
     }
 
     pub fn remove(&self, group: GroupId) {
-        if lock(&self.known).remove(&group).is_some() {
+        if self.known.lock().remove(&group).is_some() {
             self.is_unsaved.store(true, SeqCst);
         }
     }
 
     /// Writes the file if the list has changed. After a failure, the next checkpoint or the shutdown tries again.
     pub fn save(&self) {
-        let path = lock(&self.path);
+        let path = self.path.lock();
         if !self.is_unsaved.swap(false, SeqCst) {
             return;
         }
         let mut rows = Vec::new();
-        for (group, all) in lock(&self.known).iter() {
+        for (group, all) in self.known.lock().iter() {
             for Known { divergence, resolvable_after } in all {
                 rows.push([group.0, divergence.index.0, divergence.member.0, resolvable_after.0]);
             }

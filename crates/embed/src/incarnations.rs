@@ -3,14 +3,13 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::Mutex;
 
 use kontiki_raft::{GroupId, Incarnation};
+use kontiki_sync::Mutex;
 use kontiki_world::Disk;
 
 use crate::checked::{read_rows, write_rows};
 use crate::error::{StartError, io};
-use crate::waiting::lock;
 
 pub struct Incarnations {
     directory: Incarnation,
@@ -34,7 +33,7 @@ impl Incarnations {
     }
 
     pub fn of(&self, group: GroupId) -> Incarnation {
-        lock(&self.returned).get(&group).copied().unwrap_or(self.directory)
+        self.returned.lock().get(&group).copied().unwrap_or(self.directory)
     }
 
     /// Sets the incarnation of a replica that does not exist yet, durably.
@@ -42,12 +41,12 @@ impl Incarnations {
         if self.of(group) == incarnation {
             return Ok(());
         }
-        let path = lock(&self.path);
-        let mut returned = lock(&self.returned).clone();
+        let path = self.path.lock();
+        let mut returned = self.returned.lock().clone();
         returned.insert(group, incarnation);
         let written = write_rows(disk, &path, returned.iter().map(|(group, incarnation)| [group.0, incarnation.0]));
         written.map_err(io("write", path.display()))?;
-        *lock(&self.returned) = returned;
+        *self.returned.lock() = returned;
         Ok(())
     }
 }

@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use kontiki_raft::NodeId;
+use kontiki_sync::Mutex;
 use kontiki_transport::{Frame, Received};
 
 use crate::transport::Deliver;
-use crate::waiting::lock;
 
 /// An in-memory network that connects nodes in the same process, for tests. Clones refer to the same network.
 ///
@@ -52,7 +52,7 @@ impl Network {
 
     /// Disconnects a member. Messages to and from it are dropped.
     pub fn disconnect(&self, member: NodeId) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         if !state.disconnected.contains(&member) {
             state.tell(member, Received::Suspect);
             state.disconnected.insert(member);
@@ -61,7 +61,7 @@ impl Network {
 
     /// Reconnects a member.
     pub fn reconnect(&self, member: NodeId) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         if state.disconnected.remove(&member) {
             state.tell(member, Received::Connected);
         }
@@ -74,7 +74,7 @@ impl Network {
 
     /// A member has started.
     fn join(&self, member: NodeId, deliver: Deliver) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.running.insert(member, deliver);
         if !state.disconnected.contains(&member) {
             state.tell(member, Received::Connected);
@@ -83,7 +83,7 @@ impl Network {
 
     /// A member has stopped.
     fn leave(&self, member: NodeId) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         if !state.disconnected.contains(&member) {
             state.tell(member, Received::Suspect);
         }
@@ -94,7 +94,7 @@ impl Network {
 
     /// Sends frames. They are lost if one of the two members is cut off or does not run.
     fn send(&self, from: NodeId, to: NodeId, frames: Vec<Frame>) {
-        let state = lock(&self.state);
+        let state = self.state.lock();
         if let Some(deliver) = state.running.get(&to).filter(|_| state.reaches(from, to)).cloned() {
             drop(state); // the receiver may answer at once
             deliver(frames.into_iter().map(|frame| Received::Frame { from, frame }).collect());
@@ -148,12 +148,12 @@ mod tests {
     fn member(network: &Network, id: u64) -> Inbox {
         let inbox = Inbox::default();
         let received = Arc::clone(&inbox);
-        network.join(NodeId(id), Arc::new(move |news| lock(&received).extend(news)));
+        network.join(NodeId(id), Arc::new(move |news| received.lock().extend(news)));
         inbox
     }
 
     fn take(inbox: &Inbox) -> Vec<Received> {
-        std::mem::take(&mut lock(inbox))
+        std::mem::take(&mut inbox.lock())
     }
 
     #[test]

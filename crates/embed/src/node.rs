@@ -19,7 +19,6 @@ use crate::group::Group;
 use crate::metrics::Metrics;
 use crate::node::lifecycle::Operation;
 use crate::node::process::Process;
-use crate::waiting::lock;
 
 /// Byte-level API; new code uses [`typed::Node`](crate::typed::Node).
 ///
@@ -150,7 +149,7 @@ impl<M: BatchMachine> Node<M> {
     /// it at most every few seconds, and from only one place.
     #[must_use]
     pub fn metrics(&self) -> Metrics {
-        let files_gone = lock(&self.process.running).as_ref().is_some_and(|running| running.files.is_gone());
+        let files_gone = self.process.running.lock().as_ref().is_some_and(|running| running.files.is_gone());
         let certificate_expiry = self.process.with_sockets(|sockets| sockets.tls.as_ref()?.expiry()).flatten();
         let scrub_stalled = self
             .process

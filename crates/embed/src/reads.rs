@@ -5,14 +5,13 @@
 //! being confirmed waits for the next one.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
+use kontiki_sync::Mutex;
 use tokio::sync::oneshot;
 
 use crate::call_error::{CallError, Cause};
 use crate::panics::catch;
-use crate::waiting::lock;
 
 /// Most reads of a group that may wait for the next batch.
 pub const READS_MAX: usize = 50_000;
@@ -80,7 +79,7 @@ impl<M> Gathering<M> {
         read: impl FnOnce(&M) -> T + Send + 'static,
     ) -> Result<Asked<'_, M, T>, CallError> {
         let (sender, receiver) = oneshot::channel();
-        let mut gathered = lock(&self.0);
+        let mut gathered = self.0.lock();
         if gathered.get_or_insert_default().len() >= READS_MAX {
             return Err(CallError::Overloaded);
         }
@@ -91,13 +90,13 @@ impl<M> Gathering<M> {
 
     /// Takes all reads, as a batch.
     pub fn take(&self) -> Reads<M> {
-        lock(&self.0).take().map(|reads| *reads).unwrap_or_default()
+        self.0.lock().take().map(|reads| *reads).unwrap_or_default()
     }
 
     /// Returns the reads of a batch that could not be confirmed. Those for which nobody waits any more are dropped.
     pub fn put_back(&self, mut batch: Reads<M>) {
         batch.retain(|_, read| read.is_awaited());
-        let mut gathered = lock(&self.0);
+        let mut gathered = self.0.lock();
         let reads = gathered.get_or_insert_default();
         debug_assert!(batch.keys().all(|number| !reads.contains_key(number)), "a number belongs to one read");
         reads.append(&mut batch);
@@ -121,7 +120,7 @@ impl<M, T> Asked<'_, M, T> {
 
 impl<M, T> Drop for Asked<'_, M, T> {
     fn drop(&mut self) {
-        let withdrawn = lock(&self.gathering.0).as_mut().and_then(|reads| reads.remove(&self.number));
+        let withdrawn = self.gathering.0.lock().as_mut().and_then(|reads| reads.remove(&self.number));
         drop(withdrawn); // after the lock, because it runs code of the caller
     }
 }

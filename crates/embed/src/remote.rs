@@ -2,14 +2,13 @@
 //! know a question answers with no bytes, like a member that does not lead.
 
 use std::collections::VecDeque;
-use std::sync::Mutex;
 
 use bytes::{Buf, BufMut, Bytes};
 use kontiki_engine::ChangeOutcome;
 use kontiki_raft::{ChangeRefusal, Configuration, Index, MemberChange, NodeId};
+use kontiki_sync::Mutex;
 
 use crate::digests::Comparison;
-use crate::waiting::lock;
 
 /// A leader remembers the outcomes of so many changes for other members.
 const CHANGES_MAX: usize = 4_096;
@@ -180,7 +179,7 @@ pub struct Changes(Mutex<VecDeque<(u64, Answer)>>);
 impl Changes {
     /// How far a change is. `None` if it is new; it is under way then, and the caller must begin it.
     pub fn look_up_or_add(&self, id: u64) -> Option<Answer> {
-        let mut changes = lock(&self.0);
+        let mut changes = self.0.lock();
         let known = changes.iter().rev().find(|(other, _)| *other == id).map(|(_, answer)| answer.clone());
         if known.is_none() {
             if changes.len() == CHANGES_MAX {
@@ -192,7 +191,7 @@ impl Changes {
     }
 
     pub fn end(&self, id: u64, outcome: impl Into<Answer>) {
-        if let Some((_, answer)) = lock(&self.0).iter_mut().rev().find(|(other, _)| *other == id) {
+        if let Some((_, answer)) = self.0.lock().iter_mut().rev().find(|(other, _)| *other == id) {
             *answer = outcome.into();
         }
     }

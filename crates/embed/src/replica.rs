@@ -1,11 +1,12 @@
 //! The part of a group that its handles and the engine share: what is known about it, its state, and what waits for that.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
-use std::sync::{Arc, Mutex};
 
 use kontiki_engine::Progress;
 use kontiki_raft::{Attributes, Configuration, Exclusion, GroupId, Index, NodeId, Term};
+use kontiki_sync::Mutex;
 use tokio::sync::Notify;
 
 use crate::call_error::Cause;
@@ -14,7 +15,6 @@ use crate::digests::{Comparison, Digests, Divergence};
 use crate::reads::Gathering;
 use crate::state::State;
 use crate::task_queue::TaskQueue;
-use crate::waiting::lock;
 
 /// A member's view of a group. It may be stale if the member is partitioned from the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -131,12 +131,12 @@ impl<M> Replica<M> {
     }
 
     pub fn status(&self) -> Status {
-        lock(&self.view).status
+        self.view.lock().status
     }
 
     /// The membership at the last entry that the engine has handed out.
     pub fn configuration(&self) -> Arc<Configuration> {
-        Arc::clone(&lock(&self.view).configuration)
+        Arc::clone(&self.view.lock().configuration)
     }
 
     pub fn take_count(&self) -> u64 {
@@ -155,12 +155,12 @@ impl<M> Replica<M> {
     /// Ends the reads that are in no batch, and lets watchers look again.
     pub fn end_waiting(&self) {
         drop(self.reads.take());
-        lock(&self.view).notify();
+        self.view.lock().notify();
     }
 
     /// Drops the state and the tasks. A task that is running drops the state when it ends.
     pub fn close_task_queue(&self) {
-        let task_queue = std::mem::replace(&mut *lock(&self.task_queue), TaskQueue::Closed);
+        let task_queue = std::mem::replace(&mut *self.task_queue.lock(), TaskQueue::Closed);
         drop(task_queue); // after the lock, because it runs code of the program
     }
 
@@ -174,7 +174,7 @@ impl<M> Replica<M> {
 
     /// Takes note of the state of the replica after a turn. True if it has another leader now.
     pub fn observe(&self, own: NodeId, progress: &Progress) -> bool {
-        let mut view = lock(&self.view);
+        let mut view = self.view.lock();
         let before = view.status;
         let leader = progress.leader.filter(|_| !before.failed); // the engine hears of a failure a moment later
         view.status = Status {
@@ -194,7 +194,7 @@ impl<M> Replica<M> {
     /// The state has everything up to `index`. True if the engine must be woken, to compare the digests.
     pub fn note_applied(&self, index: Index, commands: usize, digests: Vec<(Index, u64)>) -> bool {
         self.commands.fetch_add(commands as u32, Relaxed);
-        let mut view = lock(&self.view);
+        let mut view = self.view.lock();
         // The engine reports its progress only after it has handed out the entries.
         (view.status.applied, view.status.committed) = (index, view.status.committed.max(index));
         view.notify();
@@ -207,17 +207,17 @@ impl<M> Replica<M> {
 
     /// Takes note of a membership that is applied.
     pub fn set_configuration(&self, configuration: Arc<Configuration>) {
-        let mut view = lock(&self.view);
+        let mut view = self.view.lock();
         view.configuration = configuration;
         view.notify();
     }
 
     pub fn conflict(&self) -> Option<Conflict> {
-        lock(&self.view).rare.as_ref()?.conflict.clone()
+        self.view.lock().rare.as_ref()?.conflict.clone()
     }
 
     pub fn set_conflict(&self, conflict: Option<Conflict>) {
-        let mut view = lock(&self.view);
+        let mut view = self.view.lock();
         view.status.in_conflict = conflict.is_some();
         view.rare().conflict = conflict;
         view.notify();
@@ -225,18 +225,18 @@ impl<M> Replica<M> {
 
     /// Takes note that this replica is not a member.
     pub fn exclude(&self, exclusion: Exclusion) {
-        let mut view = lock(&self.view);
+        let mut view = self.view.lock();
         (view.status.excluded, view.rare().exclusion) = (true, Some(exclusion));
         view.notify();
     }
 
     pub fn exclusion(&self) -> Option<Exclusion> {
-        lock(&self.view).rare.as_ref()?.exclusion
+        self.view.lock().rare.as_ref()?.exclusion
     }
 
     /// The configuration at `index` counts this replica as a member. So an earlier one no longer keeps it out.
     pub fn include(&self, index: Index) {
-        let mut view = lock(&self.view);
+        let mut view = self.view.lock();
         if view.rare.as_mut().and_then(|rare| rare.exclusion.take_if(|exclusion| exclusion.at() < index)).is_some() {
             view.status.excluded = false;
             view.notify();
@@ -245,7 +245,7 @@ impl<M> Replica<M> {
 
     /// Says why a damaged replica cannot be repaired for now, or that it is repaired.
     pub fn set_loss(&self, reason: Option<String>) {
-        let mut view = lock(&self.view);
+        let mut view = self.view.lock();
         if !view.status.failed {
             view.rare().failure = reason;
             view.notify();
@@ -254,7 +254,7 @@ impl<M> Replica<M> {
 
     /// The state machine cannot go on.
     pub fn fail(&self, reason: String, cause: Cause) {
-        let mut view = lock(&self.view);
+        let mut view = self.view.lock();
         view.rare().cause = Some(cause);
         (view.status.failed, view.rare().failure) = (true, Some(reason));
         (view.status.leader, view.status.leads) = (None, false);
@@ -264,20 +264,20 @@ impl<M> Replica<M> {
     }
 
     pub fn failure(&self) -> Option<String> {
-        lock(&self.view).rare.as_ref()?.failure.clone()
+        self.view.lock().rare.as_ref()?.failure.clone()
     }
 
     pub fn cause(&self) -> Option<Cause> {
-        lock(&self.view).rare.as_ref()?.cause.clone()
+        self.view.lock().rare.as_ref()?.cause.clone()
     }
 
     pub fn divergence(&self) -> Option<Divergence> {
-        lock(&self.view).rare.as_ref()?.divergence
+        self.view.lock().rare.as_ref()?.divergence
     }
 
     /// `current` is called under the lock, so the last caller shows the newest value.
     pub fn show_divergence(&self, current: impl FnOnce() -> Option<Divergence>) {
-        let mut view = lock(&self.view);
+        let mut view = self.view.lock();
         let divergence = current();
         if let Some(divergence) = divergence {
             tracing::error!(group = self.id.0, index = divergence.index.0, "{divergence}");
@@ -289,7 +289,7 @@ impl<M> Replica<M> {
 
     /// Is notified whenever the status or the members change.
     pub fn changes(&self) -> Arc<Notify> {
-        Arc::clone(&lock(&self.view).rare().changed)
+        Arc::clone(&self.view.lock().rare().changed)
     }
 
     pub fn has_digests_to_compare(&self) -> bool {
@@ -298,25 +298,25 @@ impl<M> Replica<M> {
 
     /// The digests for the leader, if it is time to send them.
     pub fn digests(&self, now: std::time::Duration) -> Option<Vec<u8>> {
-        self.has_digests_to_compare().then(|| lock(&self.view).rare().digests.question(now))?
+        self.has_digests_to_compare().then(|| self.view.lock().rare().digests.question(now))?
     }
 
     /// As the leader, compares the digests of a member with its own.
     pub fn compare(&self, digests: &[u8]) -> Comparison {
-        let mut view = lock(&self.view);
+        let mut view = self.view.lock();
         let applied = view.status.applied;
         view.rare().digests.compare(digests, applied)
     }
 
     /// The leader has compared digests of this member.
     pub fn compared(&self, comparison: Comparison) {
-        let mut view = lock(&self.view);
+        let mut view = self.view.lock();
         view.rare().digests.answered(comparison);
         self.has_digests_to_compare.store(!view.rare().digests.are_compared(), Relaxed);
     }
 
     pub fn ask_for_checkpoint(&self, caller: u64) {
-        let mut view = lock(&self.view);
+        let mut view = self.view.lock();
         view.rare().checkpoint_callers.push(caller);
         self.wants_checkpoint.store(true, Relaxed);
     }
@@ -327,7 +327,7 @@ impl<M> Replica<M> {
 
     /// The callers that have asked for a checkpoint since the last call.
     pub fn take_checkpoint_callers(&self) -> Vec<u64> {
-        let mut view = lock(&self.view);
+        let mut view = self.view.lock();
         self.wants_checkpoint.store(false, Relaxed);
         view.rare.as_mut().map(|rare| std::mem::take(&mut rare.checkpoint_callers)).unwrap_or_default()
     }

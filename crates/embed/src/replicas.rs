@@ -2,15 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 
 use kontiki_raft::{GroupId, NodeId};
+use kontiki_sync::Mutex;
 use kontiki_world::NumberHashing;
 use tokio::sync::Notify;
 
 use crate::call_error::CallError;
 use crate::replica::Replica;
-use crate::waiting::lock;
 
 /// The replicas of all groups of a node.
 pub struct Replicas<M> {
@@ -45,12 +45,12 @@ impl<M> Default for Replicas<M> {
 
 impl<M> Replicas<M> {
     pub fn get(&self, group: GroupId) -> Option<Arc<Replica<M>>> {
-        lock(&self.table).present.get(&group).cloned()
+        self.table.lock().present.get(&group).cloned()
     }
 
     /// All replicas, in no certain order.
     pub fn all(&self) -> Vec<Arc<Replica<M>>> {
-        lock(&self.table).present.values().cloned().collect()
+        self.table.lock().present.values().cloned().collect()
     }
 
     /// The members of all groups.
@@ -66,7 +66,7 @@ impl<M> Replicas<M> {
     /// Gives the caller the sole right to create a group, and so to touch its files, until it [releases](Replicas::release) it.
     /// Returns true if the group was removed from this node before.
     pub fn reserve(&self, group: GroupId) -> Result<bool, CallError> {
-        let mut table = lock(&self.table);
+        let mut table = self.table.lock();
         if table.leaving.contains_key(&group) {
             return Err(CallError::GroupBusy { group });
         }
@@ -79,16 +79,16 @@ impl<M> Replicas<M> {
 
     /// The state machine of a reserved group is open, so it must be closed if the node stops before the engine takes it.
     pub fn prepare(&self, replica: &Arc<Replica<M>>) {
-        let reservation = lock(&self.table).reserved.insert(replica.id, Arc::downgrade(replica));
+        let reservation = self.table.lock().reserved.insert(replica.id, Arc::downgrade(replica));
         assert!(reservation.is_some(), "only the holder of a reservation opens a group");
     }
 
     pub fn was_removed(&self, group: GroupId) -> bool {
-        lock(&self.table).removed.contains(&group)
+        self.table.lock().removed.contains(&group)
     }
 
     pub fn release(&self, group: GroupId) {
-        lock(&self.table).reserved.remove(&group);
+        self.table.lock().reserved.remove(&group);
         self.released.notify_waiters();
     }
 
@@ -105,7 +105,7 @@ impl<M> Replicas<M> {
     async fn wait_while(&self, condition: impl Fn(&Table<M>) -> bool) {
         loop {
             let released = self.released.notified(); // before the table is read, so that nothing is missed
-            if !condition(&lock(&self.table)) {
+            if !condition(&self.table.lock()) {
                 return;
             }
             released.await;
@@ -113,7 +113,7 @@ impl<M> Replicas<M> {
     }
 
     pub fn insert(&self, replica: Arc<Replica<M>>) {
-        let mut table = lock(&self.table);
+        let mut table = self.table.lock();
         table.removed.remove(&replica.id);
         table.present.insert(replica.id, replica);
         self.several.fetch_or(table.present.len() > 1, Relaxed);
@@ -121,13 +121,13 @@ impl<M> Replicas<M> {
 
     /// Takes note that a replica has failed. True if no other one is left.
     pub fn fail(&self, group: GroupId) -> bool {
-        let mut table = lock(&self.table);
+        let mut table = self.table.lock();
         table.present.contains_key(&group) && table.failed.insert(group) && table.failed.len() == table.present.len()
     }
 
     /// A caller wants to remove a group, so it takes no more calls. False if there is none.
     pub fn close(&self, group: GroupId) -> bool {
-        let mut table = lock(&self.table);
+        let mut table = self.table.lock();
         let Some(replica) = table.present.remove(&group) else { return false };
         table.failed.remove(&group);
         table.leaving.insert(group, Arc::clone(&replica));
@@ -138,7 +138,7 @@ impl<M> Replicas<M> {
 
     /// The data of a group is deleted.
     pub fn remove(&self, group: GroupId) {
-        let mut table = lock(&self.table);
+        let mut table = self.table.lock();
         table.removed.insert(group);
         table.leaving.remove(&group);
         drop(table);
@@ -147,8 +147,8 @@ impl<M> Replicas<M> {
 
     /// Drops all state machines, because the node has stopped.
     pub fn close_task_queues(&self) {
-        let leaving = std::mem::take(&mut lock(&self.table).leaving).into_values();
-        let prepared: Vec<_> = lock(&self.table).reserved.values().filter_map(Weak::upgrade).collect();
+        let leaving = std::mem::take(&mut self.table.lock().leaving).into_values();
+        let prepared: Vec<_> = self.table.lock().reserved.values().filter_map(Weak::upgrade).collect();
         self.all().into_iter().chain(leaving).chain(prepared).for_each(|replica| replica.close_task_queue());
         self.released.notify_waiters();
     }

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::PathBuf;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use kontiki_engine::Engine;
@@ -14,6 +14,7 @@ use kontiki_sim::{
     Action, Birth, Checker, Cluster, DiskFault, End, Observation, Plan as Faults, Process, Profile, Scope, Spawner,
     StartFailure, StrikeKind, Subject, Task, Violation, checkers,
 };
+use kontiki_sync::Mutex;
 use kontiki_world::Random;
 
 use crate::adapter::Adapter;
@@ -28,7 +29,6 @@ use crate::limits::Limits;
 use crate::place::Place;
 use crate::settings::Settings;
 use crate::storage::{self, Environment, Opened, Plan};
-use crate::waiting::lock;
 use crate::workers::{Job, Workers};
 
 #[cfg(test)]
@@ -237,7 +237,7 @@ fn agree<M: BatchMachine>(
         }
         cluster.run_for(PAUSE_MAX)?;
     }
-    let last_end = lock(&town.last_end).clone();
+    let last_end = town.last_end.lock().clone();
     let what = format!("{members:?}:\n{}\n{last_end}", cluster.describe().join("\n"));
     Err(Violation { property: "Members converge after the faults stop", at: cluster.now(), what })
 }
@@ -256,8 +256,8 @@ struct Town<M: BatchMachine> {
 impl<M: BatchMachine> Town<M> {
     /// True if the state machine of a member has executed all that it was given.
     fn has_settled(&self, member: NodeId) -> bool {
-        let replica = lock(&self.contexts).get(&member).and_then(|context| context.common.replicas.get(GROUP));
-        replica.is_none_or(|replica| lock(&replica.task_queue).state().is_some())
+        let replica = self.contexts.lock().get(&member).and_then(|context| context.common.replicas.get(GROUP));
+        replica.is_none_or(|replica| replica.task_queue.lock().state().is_some())
     }
 }
 
@@ -271,7 +271,7 @@ struct SimulatedWorkers {
 
 impl Workers for SimulatedWorkers {
     fn run(&self, job: Job) {
-        let mut random = lock(&self.random);
+        let mut random = self.random.lock();
         let stalls = self.jobs_per_stall.is_some_and(|jobs| random.one_in(jobs));
         let longest_us = if stalls { 3_000_000 } else { 300 };
         let delay = self.spawner.sleep(Duration::from_micros(random.below(longest_us)));
@@ -322,7 +322,7 @@ impl<M: BatchMachine> Client<M> {
             if self.town.closing.load(SeqCst) {
                 return None;
             }
-            let contexts = lock(&self.town.contexts);
+            let contexts = self.town.contexts.lock();
             let mut groups: Vec<Caller<M>> =
                 contexts.values().map(|context| Caller::new(Arc::clone(context), GROUP)).collect();
             let stale = stale_members(&groups);
@@ -439,7 +439,7 @@ impl<M: BatchMachine> Members<M> {
             tasks.push(Box::pin(Arc::clone(&context).run_timers()));
         }
         let inbox = Arc::clone(&context.inbox);
-        lock(&self.town.contexts).insert(member, context);
+        self.town.contexts.lock().insert(member, context);
         Ok(Process { engine, inbox, tasks, waits_for_space: None, log_written: None })
     }
 }
@@ -456,7 +456,7 @@ impl<M: BatchMachine> Subject for Members<M> {
     }
 
     fn gives_up(&self, member: NodeId) -> Option<String> {
-        lock(&self.town.contexts).get(&member)?.failure.borrow().clone()
+        self.town.contexts.lock().get(&member)?.failure.borrow().clone()
     }
 
     fn handles_full_disk(&self) -> bool {
@@ -465,9 +465,9 @@ impl<M: BatchMachine> Subject for Members<M> {
 
     fn ended(&mut self, member: NodeId, end: &End) {
         if let End::Itself(reason) = end {
-            *lock(&self.town.last_end) = format!("{member} has stopped: {reason}");
+            *self.town.last_end.lock() = format!("{member} has stopped: {reason}");
         }
-        if let Some(context) = lock(&self.town.contexts).remove(&member) {
+        if let Some(context) = self.town.contexts.lock().remove(&member) {
             context.stop();
             context.common.replicas.close_task_queues();
         }
@@ -481,7 +481,7 @@ impl<M: BatchMachine> Subject for Members<M> {
             town.at_work.fetch_add(1, SeqCst);
             spawner.spawn(async move {
                 if let Err(complaint) = life.await {
-                    lock(&town.complaint).get_or_insert(complaint);
+                    town.complaint.lock().get_or_insert(complaint);
                 }
                 town.at_work.fetch_sub(1, SeqCst);
             });
@@ -498,13 +498,13 @@ impl<M: BatchMachine> Subject for Members<M> {
 
     fn turned(&mut self, at: Duration, member: NodeId, engine: &mut Engine<Adapter<M>>) -> Result<(), Violation> {
         let violation = |property, what| Err(Violation { property, at, what });
-        if let Some(what) = lock(&self.town.complaint).take() {
+        if let Some(what) = self.town.complaint.lock().take() {
             return violation("Client checks pass", what);
         }
         if let Some(divergence) = engine.machine(GROUP).and_then(|adapter| adapter.replica().divergence()) {
             return violation("The state machine is deterministic", format!("{member}: {divergence}"));
         }
-        let contexts = lock(&self.town.contexts);
+        let contexts = self.town.contexts.lock();
         match contexts.get(&member).and_then(|context| context.common.broken_promise.get()) {
             Some(what) if !self.loses_data => {
                 violation("Data reported as durable survives", format!("{member}: {what}"))
@@ -515,7 +515,7 @@ impl<M: BatchMachine> Subject for Members<M> {
 
     fn check(&mut self, at: Duration, engines: &mut [(NodeId, &mut Engine<Adapter<M>>)]) -> Result<(), Violation> {
         let adapters = engines.iter().filter_map(|(_, engine)| engine.machine(GROUP));
-        let task_queues: Vec<_> = adapters.map(|adapter| lock(&adapter.replica().task_queue)).collect();
+        let task_queues: Vec<_> = adapters.map(|adapter| adapter.replica().task_queue.lock()).collect();
         let states: Vec<_> =
             task_queues.iter().map(|task_queue| task_queue.state().expect("the members have settled")).collect();
         let machines: Vec<&M> = states.iter().map(|state| &state.machine).collect();

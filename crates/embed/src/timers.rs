@@ -3,15 +3,15 @@
 //! A node has one timer for all its groups, so a group with a distant deadline can quiesce.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_raft::GroupId;
+use kontiki_sync::Mutex;
 use kontiki_world::{Clock, before};
 use tokio::sync::Notify;
 
 use crate::time::Timestamp;
-use crate::waiting::lock;
 
 /// A group's time that is ahead of the wall clock runs slower by one part in this many, until the two agree again.
 const SLEW: u32 = 100;
@@ -109,14 +109,14 @@ impl Timers {
 
     /// The time for an entry that this leader appends now.
     pub fn stamp(&self, group: GroupId) -> Timestamp {
-        let projected = lock(&self.table).groups.get(&group).map(|timer| timer.projected(self.clock.now()));
+        let projected = self.table.lock().groups.get(&group).map(|timer| timer.projected(self.clock.now()));
         self.wall_clock().max(projected.unwrap_or_default())
     }
 
     /// A group's state has reached `time`, and its state machine wants to be called at `deadline`.
     pub fn observe(&self, group: GroupId, time: Timestamp, deadline: Option<Timestamp>) {
         let needs_timer = deadline.is_some() || time > self.wall_clock();
-        let mut table = lock(&self.table);
+        let mut table = self.table.lock();
         // Most groups have no deadline and follow the wall clock. They stay out of the table, which keeps it fast.
         if !needs_timer && !table.groups.contains_key(&group) {
             return;
@@ -144,14 +144,14 @@ impl Timers {
     }
 
     pub fn remove(&self, group: GroupId) {
-        let mut table = lock(&self.table);
+        let mut table = self.table.lock();
         table.set_alarm(group, None);
         table.groups.remove(&group);
     }
 
     /// Waits until the first alarm is due or has changed.
     pub async fn wait(&self) {
-        let first = lock(&self.table).next_look();
+        let first = self.table.lock().next_look();
         match first {
             Some(at) => _ = before(&*self.clock, at, self.changed.notified()).await,
             None => self.changed.notified().await,
@@ -162,7 +162,7 @@ impl Timers {
     /// is ignored until its next [observation](Timers::observe). A tick counts as lost after `timeout`.
     pub fn next_due(&self, timeout: Duration, role_in: impl Fn(GroupId) -> Option<Role>) -> Option<GroupId> {
         let now = self.clock.now();
-        let mut table = lock(&self.table);
+        let mut table = self.table.lock();
         if table.is_saturated() {
             table.in_flight.retain(|_, lost_at| *lost_at > now);
         }

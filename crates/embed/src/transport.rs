@@ -105,7 +105,8 @@ impl fmt::Debug for OwnTransport {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::{Mutex, mpsc};
+    use kontiki_sync::Mutex;
+    use std::sync::mpsc;
 
     use kontiki_raft::GroupId;
 
@@ -129,12 +130,12 @@ mod tests {
 
         let received = Arc::new(Mutex::new(Vec::new()));
         let list = Arc::clone(&received);
-        let inbox = Inbox(Arc::new(move |news| list.lock().unwrap().extend(news)));
+        let inbox = Inbox(Arc::new(move |news| list.lock().extend(news)));
         let error = inbox.receive(from, sent[1].slice(..sent[1].len() - 1)).unwrap_err();
         assert!(error.to_string().contains("the message is truncated"), "{error}");
         assert!(inbox.receive(from, "GET / HTTP/1.1".into()).is_err());
         assert!(inbox.receive(NodeId(0), sent[1].clone()).is_err());
         sent.into_iter().for_each(|message| inbox.receive(from, message).unwrap());
-        assert_eq!(*received.lock().unwrap(), frames.map(|frame| Received::Frame { from, frame }));
+        assert_eq!(*received.lock(), frames.map(|frame| Received::Frame { from, frame }));
     }
 }

@@ -2,11 +2,11 @@
 //! files outside the task queue, so the files must not be deleted until it ends.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use kontiki_raft::GroupId;
+use kontiki_sync::Mutex;
 
-use crate::waiting::lock;
 use crate::workers::Job;
 
 /// The open views of all groups. Clones share them.
@@ -28,23 +28,23 @@ pub struct View {
 impl Views {
     /// Only a task of the group may call this, so no view opens while a later task waits.
     pub fn open(&self, group: GroupId) -> View {
-        lock(&self.0).entry(group).or_default().count += 1;
+        self.0.lock().entry(group).or_default().count += 1;
         View { views: self.clone(), group }
     }
 
     pub fn are_open(&self, group: GroupId) -> bool {
-        lock(&self.0).contains_key(&group)
+        self.0.lock().contains_key(&group)
     }
 
     /// True if a job waits for the group's views to close.
     #[cfg(all(test, feature = "simulator"))]
     pub fn are_awaited(&self, group: GroupId) -> bool {
-        lock(&self.0).get(&group).is_some_and(|open| open.after_last.is_some())
+        self.0.lock().get(&group).is_some_and(|open| open.after_last.is_some())
     }
 
     /// Runs a job as soon as the group has no open view.
     pub fn when_closed(&self, group: GroupId, job: Job) {
-        if let Some(open) = lock(&self.0).get_mut(&group) {
+        if let Some(open) = self.0.lock().get_mut(&group) {
             assert!(open.after_last.is_none(), "a group runs one task at a time");
             open.after_last = Some(job);
             return;
@@ -55,7 +55,7 @@ impl Views {
 
 impl Drop for View {
     fn drop(&mut self) {
-        let mut groups = lock(&self.views.0);
+        let mut groups = self.views.0.lock();
         let open = groups.get_mut(&self.group).expect("an open view is counted");
         open.count -= 1;
         if open.count > 0 {

@@ -4,8 +4,8 @@
 //! removed from the list at once: because the result has come, because time is up, or because the future was dropped.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use kontiki_sync::Mutex;
 use tokio::sync::oneshot;
 
 use crate::call_error::CallError;
@@ -47,12 +47,6 @@ impl<T> Callers<T> {
     }
 }
 
-/// Locks a mutex. The data under the locks of this crate is complete after every statement, so a panic of another
-/// thread does no harm.
-pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl<T> Waiting<T> {
     /// Tokens begin at a random number in each life of a process. So an entry of the log that was proposed before a
     /// restart finds nobody.
@@ -69,7 +63,7 @@ impl<T> Waiting<T> {
     /// The same, but leaves out `gap` tokens before the caller's.
     pub fn expect_after_gap(&self, gap: u64, bytes: usize) -> Result<Expected<'_, T>, CallError> {
         let (sender, receiver) = oneshot::channel();
-        let mut callers = lock(&self.0);
+        let mut callers = self.0.lock();
         if callers.stopped {
             return Err(CallError::Stopped);
         }
@@ -87,7 +81,7 @@ impl<T> Waiting<T> {
     /// Gives results to callers. Tokens for which nobody waits are ignored.
     pub fn answer(&self, results: impl IntoIterator<Item = (u64, T)>) {
         // A caller may begin its next request as soon as it has its result, so the lock is free by then.
-        let mut callers = lock(&self.0);
+        let mut callers = self.0.lock();
         let found = results.into_iter().filter_map(|(token, result)| Some((callers.remove(token)?, result)));
         let found: Vec<_> = found.collect();
         drop(callers);
@@ -98,29 +92,29 @@ impl<T> Waiting<T> {
 
     /// True if many callers are waiting, so that their requests should be handled together.
     pub fn is_busy(&self) -> bool {
-        lock(&self.0).by_token.len() > FEW_CALLERS
+        self.0.lock().by_token.len() > FEW_CALLERS
     }
 
     /// The token of the next caller.
     pub fn next_token(&self) -> u64 {
-        lock(&self.0).next_token
+        self.0.lock().next_token
     }
 
     /// A token that no caller gets.
     pub fn unused_token(&self) -> u64 {
-        let mut callers = lock(&self.0);
+        let mut callers = self.0.lock();
         callers.next_token = callers.next_token.wrapping_add(1);
         callers.next_token.wrapping_sub(1)
     }
 
     /// True if a caller waits that has come before the one with this token.
     pub fn has_any_before(&self, token: u64) -> bool {
-        lock(&self.0).by_token.keys().any(|other| token.wrapping_sub(*other).cast_signed() > 0)
+        self.0.lock().by_token.keys().any(|other| token.wrapping_sub(*other).cast_signed() > 0)
     }
 
     /// Ends all waiting, and refuses new callers.
     pub fn stop(&self) {
-        let mut callers = lock(&self.0);
+        let mut callers = self.0.lock();
         callers.stopped = true;
         callers.bytes = 0;
         let ended = std::mem::take(&mut callers.by_token);
@@ -153,7 +147,7 @@ impl<T> Drop for Expected<'_, T> {
     fn drop(&mut self) {
         // Whoever ends the wait has removed the caller already.
         if !self.receiver.is_terminated() {
-            lock(&self.waiting.0).remove(self.token);
+            self.waiting.0.lock().remove(self.token);
         }
     }
 }
@@ -164,7 +158,7 @@ mod tests {
 
     /// Number of callers, and the bytes of their requests.
     fn held<T>(waiting: &Waiting<T>) -> (usize, usize) {
-        let callers = lock(&waiting.0);
+        let callers = waiting.0.lock();
         (callers.by_token.len(), callers.bytes)
     }
 

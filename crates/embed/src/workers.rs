@@ -9,13 +9,12 @@
 
 use std::cell::Cell;
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use kontiki_sync::{Condvar, Mutex, MutexGuard};
 use tokio::runtime::Handle;
-
-use crate::waiting::lock;
 
 /// Time between two looks at the queue.
 const LOOK: Duration = Duration::from_millis(1);
@@ -144,7 +143,7 @@ impl Threads {
     fn work(&self) {
         IS_WORKER.set(true);
         let _runtime = self.0.runtime.enter();
-        let mut state = lock(&self.0.state);
+        let mut state = self.0.state.lock();
         state.summoned = false;
         // False once it has watched for a whole look in which there was no job.
         let mut may_watch = true;
@@ -161,7 +160,7 @@ impl Threads {
             } else {
                 state.idle += 1;
                 state.jobs.shrink_to(JOBS_KEPT);
-                let (woken, time) = self.0.wake.wait_timeout(state, IDLE_MAX).unwrap_or_else(PoisonError::into_inner);
+                let (woken, time) = self.0.wake.wait_timeout(state, IDLE_MAX);
                 state = woken;
                 state.idle -= 1;
                 if !std::mem::take(&mut state.summoned) && time.timed_out() {
@@ -179,7 +178,7 @@ impl Threads {
         self.summon_if_needed(state);
         // Jobs report the panics of state machines themselves. This is for those in a destructor.
         drop(std::panic::catch_unwind(std::panic::AssertUnwindSafe(job)));
-        let mut state = lock(&self.0.state);
+        let mut state = self.0.state.lock();
         state.running -= 1;
         state.quick -= usize::from(state.round == round);
         if state.stopped {
@@ -194,7 +193,7 @@ impl Threads {
         state.watched = true;
         drop(state);
         std::thread::sleep(LOOK);
-        let mut state = lock(&self.0.state);
+        let mut state = self.0.state.lock();
         state.watched = false;
         let is_late = state.taken < taken + waiting;
         if is_late {
@@ -207,7 +206,7 @@ impl Threads {
 
 impl Workers for Threads {
     fn run(&self, job: Job) {
-        let mut state = lock(&self.0.state);
+        let mut state = self.0.state.lock();
         if !state.stopped {
             state.jobs.push_back(job);
             self.summon_if_needed(state);
@@ -215,7 +214,7 @@ impl Workers for Threads {
     }
 
     fn defer(&self, job: Job) {
-        let mut state = lock(&self.0.state);
+        let mut state = self.0.state.lock();
         if !state.stopped {
             state.jobs.push_back(job);
             self.0.has_deferred.store(true, Relaxed);
@@ -231,7 +230,7 @@ impl Workers for Threads {
         let take = |flag: &AtomicBool| flag.load(Relaxed) && flag.swap(false, Relaxed);
         let (has_deferred, hurries) = (take(&self.0.has_deferred), take(&self.0.hurries));
         if has_deferred || hurries {
-            let state = lock(&self.0.state);
+            let state = self.0.state.lock();
             if hurries || !state.watched {
                 self.summon_if_needed(state);
             }
@@ -239,7 +238,7 @@ impl Workers for Threads {
     }
 
     fn stop(&self) {
-        let mut state = lock(&self.0.state);
+        let mut state = self.0.state.lock();
         state.stopped = true;
         let jobs = std::mem::take(&mut state.jobs);
         drop(state);
@@ -248,7 +247,7 @@ impl Workers for Threads {
     }
 
     fn join(&self) {
-        drop(self.0.ended.wait_while(lock(&self.0.state), |state| state.running > 0));
+        drop(self.0.ended.wait_while(self.0.state.lock(), |state| state.running > 0));
     }
 
     fn in_parallel(&self, threads: usize, work: &(dyn Fn() + Sync)) {

@@ -1,9 +1,10 @@
 //! Orders to create and remove groups, which any thread can give while the engine runs.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use kontiki_log::Log;
 use kontiki_raft::{Configuration, GroupId, Incarnation, Index, LogPosition, NodeId, PeerStatus, Term};
+use kontiki_sync::{Mutex, MutexGuard};
 
 use crate::error::MachineError;
 use crate::holding::Holding;
@@ -168,7 +169,7 @@ impl<S> Orders<S> {
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<Order<S>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

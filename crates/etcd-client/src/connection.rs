@@ -1,6 +1,6 @@
 //! A connection to one member: clients of all its services, and the token of the user that is sent with each call.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,6 +14,7 @@ use kontiki_api::rpc::{
     lease_client::LeaseClient, maintenance_client::MaintenanceClient, watch_client::WatchClient,
 };
 use kontiki_cli::Failure;
+use kontiki_sync::Mutex;
 use tokio::time::timeout;
 use tonic::client::Grpc;
 use tonic::metadata::{Ascii, MetadataValue};
@@ -182,12 +183,12 @@ impl Connection {
 
     /// True if a token is sent with each call.
     pub fn logged_in(&self) -> bool {
-        self.token.0.lock().expect("nobody panics with the token in hand").is_some()
+        self.token.0.lock().is_some()
     }
 
     /// The token that is sent with each call, for requests that do not use this connection.
     pub fn token(&self) -> Option<String> {
-        let token = self.token.0.lock().expect("nobody panics with the token in hand");
+        let token = self.token.0.lock();
         token.as_ref()?.to_str().ok().map(str::to_owned)
     }
 
@@ -213,18 +214,18 @@ impl Token {
         let value = token.parse().map_err(|_| {
             Failure::arguments("the authentication token contains characters that are not valid in an HTTP header")
         })?;
-        *self.0.lock().expect("nobody panics with the token in hand") = Some(value);
+        *self.0.lock() = Some(value);
         Ok(())
     }
 
     fn clear(&self) {
-        *self.0.lock().expect("nobody panics with the token in hand") = None;
+        *self.0.lock() = None;
     }
 }
 
 impl Interceptor for Token {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        if let Some(token) = &*self.0.lock().expect("nobody panics with the token in hand") {
+        if let Some(token) = &*self.0.lock() {
             request.metadata_mut().insert("token", token.clone());
         }
         Ok(request)

@@ -3,12 +3,13 @@
 //! Nothing here waits for the destination or for the threads that write to it, since those may hang.
 
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use kontiki_health::duty::Status;
 use kontiki_store::BackupDuties;
 use kontiki_store::tenants::{BackupLimits, Host};
+use kontiki_sync::Mutex;
 
 use crate::progress::FAILING_MAX;
 use crate::shared::BackupState;
@@ -38,7 +39,7 @@ impl Reporter {
     /// For how long this member has been responsible for the default tenant.
     fn responsible_for(&self, state: &BackupState) -> Option<Duration> {
         let now = state.host.now();
-        let mut since = self.responsible_since.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut since = self.responsible_since.lock();
         *since = state.duty().map(|_| since.unwrap_or(now));
         since.map(|since| now.saturating_sub(since))
     }
@@ -75,7 +76,7 @@ impl Reporter {
     fn tenant_backups(&self, state: &BackupState, limits: BackupLimits) -> Option<Status> {
         let host = tenants(state)?;
         let now = state.host.now();
-        let mut last = self.tenant_backups.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.tenant_backups.lock();
         last.take_if(|(time, _)| now >= *time + TENANT_SURVEY_INTERVAL);
         last.get_or_insert_with(|| (now, host.backup_duty(limits))).1.clone()
     }

@@ -4,13 +4,13 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki_backups::Host;
 use kontiki_kv::{AuthCommand, Command, JournalEntry};
 use kontiki_store::{RecordedChange, Store};
+use kontiki_sync::{Mutex, MutexGuard};
 use prost::{Message, Oneof};
 
 use crate::error::BackupError;
@@ -146,7 +146,7 @@ impl Journal {
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<Note>> {
-        self.notes.lock().unwrap_or_else(PoisonError::into_inner)
+        self.notes.lock()
     }
 
     /// Notes the changes as they happen. Never returns.

@@ -1,12 +1,13 @@
 //! What the threads that make a member's backups share.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use kontiki_backups::Host;
 use kontiki_backups::scheduler::Schedule;
 use kontiki_store::Store;
+use kontiki_sync::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
 use crate::claim::{Claim, Standing};
@@ -148,7 +149,7 @@ impl BackupState {
 
     /// The last choice.
     pub fn chosen(&self) -> MutexGuard<'_, Option<Chosen>> {
-        self.log.chosen.lock().unwrap_or_else(PoisonError::into_inner)
+        self.log.chosen.lock()
     }
 
     /// The last choice, if it was made in this duty and for this lineage.

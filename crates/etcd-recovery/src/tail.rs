@@ -2,12 +2,12 @@
 //! can save what the former one has not saved, even if the MVCC history was compacted meanwhile.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use kontiki_backups::Host;
 use kontiki_kv::{KeyRange, Reader};
 use kontiki_store::{Store, WatchCreate, WatchKind, WatchStream};
+use kontiki_sync::{Mutex, MutexGuard};
 
 use crate::segment::{Draft, Encoded, SEGMENT_BYTES};
 
@@ -94,7 +94,7 @@ impl Tail {
     }
 
     fn lock(&self) -> MutexGuard<'_, Records> {
-        self.records.lock().unwrap_or_else(PoisonError::into_inner)
+        self.records.lock()
     }
 
     /// The records after a revision, for at most one segment.

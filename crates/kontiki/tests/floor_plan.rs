@@ -10,43 +10,44 @@ use std::path::{Path, PathBuf};
 
 /// Every crate's floor. A crate may use crates of lower floors only; rooms on a floor do not know each other.
 const FLOORS: &[(&str, u8)] = &[
-    ("kontiki", 9),
-    ("lab-tools", 8),
-    ("lab-bench", 8),
-    ("lab-processes", 7),
-    ("etcd-tools", 7),
-    ("etcd-member", 6),
-    ("shards-tools", 6),
-    ("etcd-client", 5),
-    ("playground", 6),
-    ("embed", 6),
-    ("server", 4),
-    ("tikv", 4),
-    ("sim", 5),
-    ("etcd-recovery", 4),
-    ("shards-recovery", 4),
-    ("store", 3),
-    ("shards", 3),
-    ("engine", 2),
-    ("backups", 2),
-    ("cli", 1),
-    ("etcd-health", 1),
-    ("rpc-server", 1),
-    ("log", 1),
-    ("transport", 1),
-    ("kv", 1),
-    ("raft", 0),
-    ("checksummed-file", 0),
-    ("health", 0),
-    ("lsm", 1),
-    ("world", 0),
-    ("lincheck", 0),
-    ("tls", 0),
-    ("api", 0),
-    ("txn", 0),
-    ("tikv-api", 0),
-    ("pages", 0),
-    ("etcd-files", 0),
+    ("kontiki", 10),
+    ("lab-tools", 9),
+    ("lab-bench", 9),
+    ("lab-processes", 8),
+    ("etcd-tools", 8),
+    ("etcd-member", 7),
+    ("shards-tools", 7),
+    ("etcd-client", 6),
+    ("playground", 7),
+    ("embed", 7),
+    ("server", 5),
+    ("tikv", 5),
+    ("sim", 6),
+    ("etcd-recovery", 5),
+    ("shards-recovery", 5),
+    ("store", 4),
+    ("shards", 4),
+    ("engine", 3),
+    ("backups", 3),
+    ("cli", 2),
+    ("etcd-health", 2),
+    ("rpc-server", 2),
+    ("log", 2),
+    ("transport", 2),
+    ("kv", 2),
+    ("raft", 1),
+    ("checksummed-file", 1),
+    ("health", 1),
+    ("lsm", 2),
+    ("world", 1),
+    ("lincheck", 1),
+    ("tls", 1),
+    ("api", 1),
+    ("txn", 1),
+    ("tikv-api", 1),
+    ("pages", 1),
+    ("etcd-files", 1),
+    ("sync", 0),
 ];
 
 /// Arrows that tests need and the plan forbids, each with its reason.
@@ -209,6 +210,20 @@ fn no_debug_assertion_is_in_a_crate_that_is_tested_without_them() {
     assert!(!directories.is_empty());
     for file in files("rs").iter().filter(|file| directories.iter().any(|directory| file.starts_with(directory))) {
         assert!(!read(file).contains("debug_assert"), "{}: enable debug-assertions in Cargo.toml", file.display());
+    }
+}
+
+/// The simulator and the playground run one thread at a time, and have the standard library's locks in their public API.
+#[test]
+fn all_blocking_locks_are_checked() {
+    let checked = FLOORS.iter().filter(|(name, _)| !["sync", "sim", "playground"].contains(name));
+    let directories: Vec<PathBuf> = checked.map(|(name, _)| root().join("crates").join(name).join("src")).collect();
+    for file in files("rs").iter().filter(|file| directories.iter().any(|directory| file.starts_with(directory))) {
+        for line in read(file).lines().filter(|line| !line.trim_start().starts_with("//")) {
+            let Some((_, path)) = line.split_once("std::sync::") else { continue };
+            let is_lock = ["Mutex", "RwLock", "Condvar"].iter().any(|name| path.contains(name));
+            assert!(!is_lock, "{}: use the locks of kontiki-sync: {line}", file.display());
+        }
     }
 }
 

@@ -1,7 +1,5 @@
 //! Follows the changes of users, roles and leases.
 
-use kontiki_checksummed_file::lock::read;
-
 use crate::apply::journal::JournalEntry;
 use crate::apply::lease;
 use crate::error::KvError;
@@ -29,7 +27,7 @@ impl Reader {
     /// # Errors
     /// If the state file cannot be read.
     pub fn begin_journal(&self) -> Result<JournalStart, KvError> {
-        let state = read(&self.state);
+        let state = self.state.read();
         state.journal.begin();
         let (index, revision) = (state.index, state.revision);
         let (accounts, view) = (Accounts::of(&state.auth), state.view.clone());
@@ -44,7 +42,7 @@ impl Reader {
     /// many changes were not taken.
     #[must_use]
     pub fn take_journal(&self) -> Option<Vec<JournalEntry>> {
-        read(&self.state).journal.take()
+        self.state.read().journal.take()
     }
 }
 

@@ -6,10 +6,10 @@
 pub(crate) mod pages;
 mod users;
 
-use std::sync::{Arc, RwLock};
+use std::sync::Arc;
 
 use bytes::Bytes;
-use kontiki_checksummed_file::lock::read;
+use kontiki_sync::RwLock;
 
 use crate::apply::lease::{self, LeaseRow};
 use crate::apply::membership::{self, Standing};
@@ -94,7 +94,7 @@ impl Reader {
     }
 
     fn pin_range(&self, request: &RangeRequest) -> (Pinned, Option<Outline>) {
-        let state = read(&self.state);
+        let state = self.state.read();
         let latest = request.revision <= 0 || request.revision == state.revision;
         let outline = if latest { state.fences.outline(&request.range) } else { None };
         (Pinned::of(&state), outline)
@@ -120,7 +120,7 @@ impl Reader {
     /// As [`Reader::txn_read`].
     pub fn txn_read_within(&self, request: &TxnRequest, bytes_max: usize) -> Result<TxnReply, Failure> {
         let (pinned, outlines) = {
-            let state = read(&self.state);
+            let state = self.state.read();
             let mut outlines = Vec::new();
             collect_outlines(&state.fences, request, &mut outlines);
             (Pinned::of(&state), outlines)
@@ -136,19 +136,19 @@ impl Reader {
     /// The store's revision.
     #[must_use]
     pub fn revision(&self) -> i64 {
-        read(&self.state).revision
+        self.state.read().revision
     }
 
     /// The compacted revision, or −1 if there was no compaction.
     #[must_use]
     pub fn compacted(&self) -> i64 {
-        read(&self.state).history_begins()
+        self.state.read().history_begins()
     }
 
     /// Index and term of the last applied entry.
     #[must_use]
     pub fn applied(&self) -> (u64, u64) {
-        let state = read(&self.state);
+        let state = self.state.read();
         (state.index, state.term)
     }
 
@@ -282,7 +282,7 @@ impl Reader {
     /// All history below this revision has been removed from the file.
     #[must_use]
     pub fn swept(&self) -> i64 {
-        read(&self.state).view.base.mark().swept
+        self.state.read().view.base.mark().swept
     }
 
     /// Keys attached to a lease, in order.
@@ -321,7 +321,7 @@ impl Reader {
     #[doc(hidden)]
     #[must_use]
     pub fn has_alarm(&self, alarm: Alarm) -> bool {
-        read(&self.state).alarms.iter().any(|(raised, _)| *raised == alarm)
+        self.state.read().alarms.iter().any(|(raised, _)| *raised == alarm)
     }
 
     /// A checksum of everything that can be read up to a revision; zero means the latest one. Reads all keys.
@@ -343,13 +343,13 @@ impl Reader {
     /// Length of the state file and of the log segments that are kept for it.
     #[must_use]
     pub fn file_bytes(&self) -> u64 {
-        read(&self.state).view.base.allocated()
+        self.state.read().view.base.allocated()
     }
 
     /// The number of log segments that the last checkpoint refers to for large values.
     #[must_use]
     pub fn kept_segments(&self) -> usize {
-        read(&self.state).view.base.segments().len()
+        self.state.read().view.base.segments().len()
     }
 
     /// Bytes that the state takes, and how many of them are in use. Both are above zero.
@@ -359,8 +359,8 @@ impl Reader {
     #[must_use]
     pub fn size(&self) -> (u64, u64) {
         let (memory, rows, file) = {
-            let state = read(&self.state);
-            let memory: usize = state.view.memtables().map(|memtable| read(memtable).bytes()).sum();
+            let state = self.state.read();
+            let memory: usize = state.view.memtables().map(|memtable| memtable.read().bytes()).sum();
             let base = &state.view.base;
             (memory as u64, base.mark().bytes, base.allocated())
         };
@@ -370,12 +370,12 @@ impl Reader {
     }
 
     fn pin_history(&self) -> Pinned {
-        let state = read(&self.state);
+        let state = self.state.read();
         Pinned { compacted: state.history_begins(), ..Pinned::of(&state) }
     }
 
     pub(crate) fn pin(&self) -> Pinned {
-        Pinned::of(&read(&self.state))
+        Pinned::of(&self.state.read())
     }
 }
 

@@ -5,7 +5,6 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kontiki_checksummed_file::lock::{read, write};
 use serde::{Deserialize, Serialize};
 
 use crate::apply::auth::Proposer;
@@ -132,7 +131,7 @@ impl Batch<'_> {
 impl Kv {
     /// Removes the record from a state that no cluster is using, so that the state accepts commands again.
     pub fn forget_standby(&mut self) {
-        let mut state = write(&self.state);
+        let mut state = self.state.write();
         if state.standby.take().is_some() {
             state.write_row(Table::Cluster, STANDBY_ROW, None);
         }
@@ -144,13 +143,13 @@ impl Reader {
     /// The record of this store's replication, if it has or has had one.
     #[must_use]
     pub fn standby(&self) -> Option<Arc<Record>> {
-        read(&self.state).standby.clone()
+        self.state.read().standby.clone()
     }
 
     /// The fences that cutovers have raised on this store.
     #[must_use]
     pub fn cutover_fences(&self) -> Vec<Fence> {
-        read(&self.state).fences()
+        self.state.read().fences()
     }
 
     /// See [`Status::is_empty`].
@@ -158,6 +157,6 @@ impl Reader {
     /// # Errors
     /// If the state file cannot be read.
     pub fn is_empty(&self) -> Result<bool, KvError> {
-        read(&self.state).is_empty()
+        self.state.read().is_empty()
     }
 }

@@ -6,7 +6,6 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kontiki_checksummed_file::lock::write;
 use redb::StorageBackend;
 
 use crate::apply::auth::{self, Auth, Proposer};
@@ -114,7 +113,7 @@ impl Loader {
         let kv = Kv::open(backend, Options::default())?;
         {
             let reader = kv.reader();
-            let mut state = write(&reader.state);
+            let mut state = reader.state.write();
             state.shows_previous = false;
             leases.iter().for_each(|(id, ttl)| lease::load(&mut state, *id, *ttl));
             auth::load(&mut state, accounts.enabled, accounts.revision, &accounts.users, &accounts.roles);
@@ -146,7 +145,7 @@ impl Loader {
         }
         self.last = place;
         let reader = self.kv.reader();
-        let (mut state, mut recorder) = (write(&reader.state), Recorder::new(false));
+        let (mut state, mut recorder) = (reader.state.write(), Recorder::new(false));
         let mut writer = RevisionWriter::at(&mut state, &mut recorder, place);
         let continues = writer.load(kv, written.deleted)?;
         writer.finish()?;
@@ -164,7 +163,7 @@ impl Loader {
     /// If the file cannot be read.
     pub fn end_history(&mut self) -> Result<Vec<i64>, KvError> {
         let reader = self.kv.reader();
-        let mut state = write(&reader.state);
+        let mut state = reader.state.write();
         state.revision = state.revision.max(self.compacted);
         state.compacted = self.compacted; // only now, because checkpoints remove history in one pass
         let missing = lease::missing(&state.view)?;
@@ -179,7 +178,7 @@ impl Loader {
     pub fn apply(&mut self, command: &Command) -> Result<Option<OperationError>, KvError> {
         self.limit_memory()?;
         let reader = self.kv.reader();
-        let mut state = write(&reader.state);
+        let mut state = reader.state.write();
         let refusal = state.apply(1, 1, &Proposer::Member, command, false)?.result.err();
         state.index = 0; // the state has no position in a log yet
         Ok(refusal)
@@ -199,7 +198,7 @@ impl Loader {
     pub fn finish(mut self, index: u64, term: u64) -> Result<SnapshotSource, KvError> {
         {
             let reader = self.kv.reader();
-            let mut state = write(&reader.state);
+            let mut state = reader.state.write();
             auth::end_earlier_tokens(&mut state);
             for (id, row) in lease::page(&state.view, i64::MIN, usize::MAX)? {
                 if row.granted != 0 {
@@ -253,6 +252,6 @@ impl Reader {
     /// All users and roles, in the order of their names.
     #[must_use]
     pub fn accounts(&self) -> Accounts {
-        Accounts::of(&kontiki_checksummed_file::lock::read(&self.state).auth)
+        Accounts::of(&self.state.read().auth)
     }
 }

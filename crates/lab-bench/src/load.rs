@@ -1,8 +1,9 @@
 //! The clients of a run. Each repeats: wait for a turn, do an operation, count the result.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use kontiki_sync::{Mutex, MutexGuard};
 use tokio::time::{sleep, timeout};
 
 use super::operate::Operate;
@@ -27,7 +28,7 @@ impl Board {
 
     /// The tally of the client or watcher with this number.
     pub fn shard(&self, number: usize) -> MutexGuard<'_, Tally> {
-        self.0[number % SHARDS].lock().unwrap_or_else(PoisonError::into_inner)
+        self.0[number % SHARDS].lock()
     }
 
     /// The sum of all tallies so far.

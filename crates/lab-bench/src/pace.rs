@@ -8,9 +8,9 @@
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use kontiki_sync::Mutex;
 use tokio::sync::Semaphore;
 
 use super::arrivals::Arrivals;
@@ -145,7 +145,7 @@ impl Open {
 
     /// Number of measured operations that were not sent, because no client was free.
     pub fn not_sent(&self) -> u64 {
-        let queue = self.queue.lock().unwrap_or_else(PoisonError::into_inner);
+        let queue = self.queue.lock();
         queue.iter().filter(|turn| turn.measured).count() as u64 + self.dropped.load(Relaxed)
     }
 
@@ -165,7 +165,7 @@ impl Open {
     /// Otherwise, a rate that is far too high would lead to a run that consists only of the warm-up.
     fn take(&self) -> Option<Turn> {
         let measuring = Instant::now() >= self.limits.measure_from;
-        let mut queue = self.queue.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut queue = self.queue.lock();
         while let Some(turn) = queue.pop_front() {
             if turn.measured || !measuring {
                 return Some(turn);
@@ -204,7 +204,7 @@ impl Open {
 
     fn let_go(&self, turn: Turn) {
         self.due.fetch_add(u64::from(turn.measured), Relaxed);
-        let mut queue = self.queue.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut queue = self.queue.lock();
         if queue.len() < BACKLOG_MAX {
             queue.push_back(turn);
             self.ready.add_permits(1);

@@ -4,8 +4,9 @@
 
 use std::collections::{HashMap, HashSet};
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use kontiki_sync::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
@@ -54,7 +55,7 @@ impl Links {
 
     /// Remembers the ID with which a member introduces itself.
     pub fn know(&self, id: u64, member: usize) {
-        self.0.ids.lock().unwrap_or_else(PoisonError::into_inner).insert(id, member);
+        self.0.ids.lock().insert(id, member);
     }
 
     /// Cuts off a member, or connects it again.
@@ -105,7 +106,7 @@ async fn carry(mut caller: TcpStream, to: usize, inner: u16, shared: &LinkState)
         }
     }
     let sender = head.get(SENDER_AT..HEAD_BYTES).and_then(|id| id.try_into().ok()).map(u64::from_le_bytes);
-    let from = sender.and_then(|id| shared.ids.lock().unwrap_or_else(PoisonError::into_inner).get(&id).copied());
+    let from = sender.and_then(|id| shared.ids.lock().get(&id).copied());
     let mut way =
         Way { cut: shared.cut.subscribe(), ends: [Some(to), from], is_offer: head.get(CLASS_AT) == Some(&OFFER) };
     way.until_open().await;

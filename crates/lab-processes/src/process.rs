@@ -2,11 +2,12 @@
 
 use std::io;
 use std::process::{ExitCode, ExitStatus, Stdio};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_etcd_member::server;
 use kontiki_shards_tools::store;
+use kontiki_sync::Mutex;
 use kontiki_world::platform;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
@@ -41,7 +42,7 @@ impl Process {
             let Some(stderr) = stderr else { return };
             let mut lines = BufReader::new(stderr).lines();
             while let Ok(Some(line)) = lines.next_line().await {
-                *heard.lock().unwrap_or_else(PoisonError::into_inner) = line;
+                *heard.lock() = line;
             }
         });
         Ok(Process { child, last_words })
@@ -56,7 +57,7 @@ impl Process {
     pub async fn ended(&mut self) -> String {
         let status = self.child.wait().await;
         tokio::time::sleep(Duration::from_millis(20)).await; // its last words may arrive a little later
-        let words = self.last_words.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let words = self.last_words.lock().clone();
         match status {
             _ if !words.is_empty() => words.strip_prefix("kontiki: ").map(str::to_owned).unwrap_or(words),
             Ok(status) => describe(status),

@@ -5,10 +5,11 @@ use std::hash::{BuildHasherDefault, Hasher};
 use std::io;
 use std::ops::Range;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
+use kontiki_sync::{Mutex, MutexGuard};
 use quick_cache::sync::{Cache, DefaultLifecycle};
 use serde::{Deserialize, Serialize};
 
@@ -191,7 +192,7 @@ impl Table {
     }
 
     pub fn damage(&self) -> MutexGuard<'_, BTreeMap<u64, Damage>> {
-        self.damage.lock().unwrap_or_else(PoisonError::into_inner)
+        self.damage.lock()
     }
 
     /// True if a merge cannot read it.

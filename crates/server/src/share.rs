@@ -7,11 +7,12 @@ mod lane;
 use std::cell::Cell;
 use std::future::{Future, poll_fn};
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use kontiki_store::tenants::{Breadth, Limits, run_yielding};
+use kontiki_sync::{Mutex, MutexGuard};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -103,7 +104,7 @@ impl Share {
     }
 
     fn account(&self) -> MutexGuard<'_, Account> {
-        let mut account = self.account.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut account = self.account.lock();
         account.settle(Instant::now());
         account
     }

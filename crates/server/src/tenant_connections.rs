@@ -1,7 +1,9 @@
 //! Limits the connections of each tenant.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
+
+use kontiki_sync::Mutex;
 
 /// The numbers of connections by tenant, so that one tenant cannot take all.
 #[derive(Debug)]
@@ -21,7 +23,7 @@ impl TenantConnections {
     /// Counts a connection toward an [account](crate::identity::Identifier::account). None if that has too many.
     pub fn enter(self: &Arc<TenantConnections>, account: Option<String>) -> Option<Box<dyn Send>> {
         let Some(name) = account else { return Some(Box::new(())) };
-        let mut counts = self.counts.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counts = self.counts.lock();
         let count = counts.entry(name.clone()).or_default();
         if *count == self.most {
             return None;
@@ -40,7 +42,7 @@ impl TenantConnections {
 
 impl Drop for Counted {
     fn drop(&mut self) {
-        let mut counts = self.0.counts.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counts = self.0.counts.lock();
         match counts.get_mut(&self.1) {
             Some(count @ 2..) => *count -= 1,
             Some(_) | None => drop(counts.remove(&self.1)),

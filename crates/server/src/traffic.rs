@@ -3,9 +3,9 @@
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use kontiki_api::rpc::{TxnRequest, request_op::Request};
+use kontiki_sync::{Mutex, MutexGuard};
 
 /// Number of samples that can be taken at the same time.
 const SAMPLES_MAX: usize = 4;
@@ -112,7 +112,7 @@ impl Traffic {
     }
 
     fn samples(&self) -> MutexGuard<'_, [Option<Rankings>; SAMPLES_MAX]> {
-        self.samples.lock().unwrap_or_else(PoisonError::into_inner)
+        self.samples.lock()
     }
 }
 

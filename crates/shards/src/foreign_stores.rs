@@ -1,11 +1,11 @@
 //! Tracks recent contact with stores of foreign clusters, and decides whether this store may still serve clients.
 
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
+use kontiki_sync::Mutex;
+
 use crate::api::{StoreId, Warning};
-use crate::lock::lock;
 
 /// A warning expires this long after its cause was last seen. This is twice the longest interval between a store's
 /// connection attempts.
@@ -33,7 +33,7 @@ pub fn printable(address: &str) -> String {
 impl ForeignStores {
     /// Raises or renews a warning.
     pub fn note(&self, warning: Warning, refuses_clients: bool, now: Duration) {
-        let (mut seen, until) = (lock(&self.seen), now + MEMORY);
+        let (mut seen, until) = (self.seen.lock(), now + MEMORY);
         let is_new = !seen.iter().any(|(known, until, _)| *known == warning && now < *until);
         seen.retain(|(known, until, _)| *known != warning && now < *until);
         if seen.len() < WARNINGS_MAX {
@@ -49,7 +49,7 @@ impl ForeignStores {
 
     /// Records that the expected store is back at its address.
     pub fn has_returned(&self, store: StoreId) {
-        lock(&self.seen).retain(|(known, ..)| !matches!(known, Warning::Replaced { store: id, .. } if *id == store));
+        self.seen.lock().retain(|(known, ..)| !matches!(known, Warning::Replaced { store: id, .. } if *id == store));
     }
 
     pub fn refuse_until(&self, until: Duration) {
@@ -57,7 +57,7 @@ impl ForeignStores {
     }
 
     pub fn warnings(&self, now: Duration) -> Vec<Warning> {
-        lock(&self.seen).iter().filter(|(_, until, _)| now < *until).map(|(warning, ..)| warning.clone()).collect()
+        self.seen.lock().iter().filter(|(_, until, _)| now < *until).map(|(warning, ..)| warning.clone()).collect()
     }
 
     /// The reason why clients are refused, if they are. The clock is read only if clients have ever been refused.
@@ -66,7 +66,7 @@ impl ForeignStores {
         if until == 0 || now() >= Duration::from_micros(until) {
             return None;
         }
-        let seen = lock(&self.seen);
+        let seen = self.seen.lock();
         let cause = seen.iter().rev().find(|(.., refuses)| *refuses).map(|(cause, ..)| cause);
         let cause = cause.map(|cause| format!(" {} {}", cause.what(), cause.advice())).unwrap_or_default();
         Some(format!(

@@ -4,14 +4,13 @@
 //! passes. If it keeps running but achieves nothing, it reports an *obstacle*, which further rounds do not clear.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use kontiki_health::duty::{Duty, Status, Tracker};
+use kontiki_sync::Mutex;
 use kontiki_world::Clock;
-
-use crate::lock::lock;
 
 /// A background task. None can be started without an entry here, and so without a duty.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -129,25 +128,25 @@ impl Jobs {
     pub fn round_with(&self, job: Job, extra: Duration) {
         let now = self.clock.now();
         let deadline = now + extra + self.grace * job.periods();
-        lock(&self.progress).entry(job).or_default().rounds.progressed(now, Some(deadline));
+        self.progress.lock().entry(job).or_default().rounds.progressed(now, Some(deadline));
     }
 
     /// Waits for an event that brings work. The task has no deadline until then.
     pub async fn idle_until(&self, job: Job, event: impl Future<Output = ()>) {
-        lock(&self.progress).entry(job).or_default().rounds.idle();
+        self.progress.lock().entry(job).or_default().rounds.idle();
         event.await;
         self.round(job);
     }
 
     pub fn set_obstacle(&self, job: Job, obstacle: Option<Obstacle>) {
         let now = self.clock.now();
-        lock(&self.progress).entry(job).or_default().obstacle = obstacle.map(|obstacle| (now, obstacle));
+        self.progress.lock().entry(job).or_default().obstacle = obstacle.map(|obstacle| (now, obstacle));
     }
 
     /// Records why an attempt has failed, or that it has not. The grace period counts from the first failure in a row.
     pub fn set_failure(&self, job: Job, cause: Option<String>) {
         let now = self.clock.now();
-        let mut progress = lock(&self.progress);
+        let mut progress = self.progress.lock();
         let known = &mut progress.entry(job).or_default().obstacle;
         let age = known.as_ref().map_or(Duration::ZERO, |(noted, earlier)| earlier.age + now.saturating_sub(*noted));
         *known = cause.map(|cause| (now, Obstacle { cause, age, tolerated: self.grace }));
@@ -157,7 +156,7 @@ impl Jobs {
     pub fn status(&self, duty: Duty) -> Option<Status> {
         let now = self.clock.now();
         let mut parts = Vec::new();
-        for (job, progress) in lock(&self.progress).iter().filter(|(job, _)| job.purpose().0 == duty) {
+        for (job, progress) in self.progress.lock().iter().filter(|(job, _)| job.purpose().0 == duty) {
             let mut status = progress.rounds.status(now);
             if status.is_overdue() {
                 let state = match job {

@@ -22,7 +22,6 @@ mod greeting;
 pub mod health;
 mod incarnations;
 mod jobs;
-mod lock;
 mod machine;
 #[cfg(unix)]
 mod node;

@@ -2,12 +2,11 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 
+use kontiki_sync::{Condvar, Mutex};
 use tokio::sync::{Semaphore, oneshot};
-
-use crate::lock::lock;
 
 type Job = Box<dyn FnOnce() + Send>;
 
@@ -66,7 +65,7 @@ impl Pool {
     fn start(name: &'static str, threads_max: usize, prepare: fn()) -> io::Result<Pool> {
         let pool = Pool { name, threads_max, prepare, shared: Arc::default() };
         let first = pool.spawn()?;
-        lock(&pool.shared.state).threads.push(first);
+        pool.shared.state.lock().threads.push(first);
         Ok(pool)
     }
 
@@ -104,7 +103,7 @@ impl Pool {
     }
 
     fn submit(&self, job: Job) {
-        let mut state = lock(&self.shared.state);
+        let mut state = self.shared.state.lock();
         if state.is_stopped {
             return;
         }
@@ -118,7 +117,7 @@ impl Pool {
     }
 
     fn stop(&self) {
-        let mut state = lock(&self.shared.state);
+        let mut state = self.shared.state.lock();
         state.is_stopped = true;
         let jobs = std::mem::take(&mut state.jobs);
         let threads = std::mem::take(&mut state.threads);
@@ -139,10 +138,9 @@ impl Drop for Pool {
 
 impl Shared {
     fn next_job(&self) -> Option<Job> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.idle += 1;
-        let waited = self.changed.wait_while(state, |state| state.jobs.is_empty() && !state.is_stopped);
-        let mut state = waited.unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.changed.wait_while(state, |state| state.jobs.is_empty() && !state.is_stopped);
         state.idle -= 1;
         state.jobs.pop_front()
     }

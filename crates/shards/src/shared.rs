@@ -1,10 +1,11 @@
 //! What all replicas and requests of a store share.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use kontiki_sync::{Mutex, MutexGuard};
 use kontiki_txn::{Fault, Timestamp};
 use kontiki_world::{Clock, Entropy};
 use tokio::sync::{Notify, watch};
@@ -13,7 +14,6 @@ use crate::api::{Error, Hold, Policy, Profile, RangeId, Span, StoreId, StoreInfo
 use crate::clocks::{Clocks, Time};
 use crate::foreign_stores::ForeignStores;
 use crate::incarnations::Incarnations;
-use crate::lock::lock;
 use crate::placement::Table;
 use crate::replica::Replica;
 use crate::settings::Settings;
@@ -118,12 +118,12 @@ pub struct Counts {
 
 impl PendingRanges {
     pub fn add(&self, ranges: impl IntoIterator<Item = RangeId>) {
-        lock(&self.ranges).extend(ranges);
+        self.ranges.lock().extend(ranges);
         self.bell.notify_one();
     }
 
     pub fn take(&self) -> BTreeSet<RangeId> {
-        std::mem::take(&mut lock(&self.ranges))
+        std::mem::take(&mut self.ranges.lock())
     }
 }
 
@@ -183,7 +183,7 @@ impl StoreContext {
 
     /// The time of day, unless the clock has to be compared first. Nothing else may rely on the wall clock.
     pub fn time(&self) -> Option<Time> {
-        let time = lock(&self.clocks).time(self.now(), self.clock.time_of_day_ms());
+        let time = self.clocks.lock().time(self.now(), self.clock.time_of_day_ms());
         if time.is_none() {
             self.time_wanted.notify_one();
         }
@@ -192,7 +192,7 @@ impl StoreContext {
 
     /// No other lock may be taken while this one is held.
     pub fn registry(&self) -> MutexGuard<'_, Registry> {
-        lock(&self.registry)
+        self.registry.lock()
     }
 
     pub fn replica(&self, id: RangeId) -> Option<Arc<Replica>> {
@@ -206,7 +206,7 @@ impl StoreContext {
 
     /// No replica may be locked while this is held. The engine waits for it, so hold it only for a moment.
     pub fn table(&self) -> MutexGuard<'_, Table> {
-        lock(&self.table)
+        self.table.lock()
     }
 
     /// Tells all who depend on the table that it has changed.
@@ -218,10 +218,10 @@ impl StoreContext {
             self.stores.send_replace(table.stores.values().cloned().collect());
         }
         let revision = table.globals.revision;
-        if lock(&self.policy).as_ref().is_none_or(|(known, _)| *known != revision) {
+        if self.policy.lock().as_ref().is_none_or(|(known, _)| *known != revision) {
             let policy =
                 Policy::read(table.settings_in(&Policy::span()).chain(table.settings_in(&Hold::scoped_span())));
-            *lock(&self.policy) = Some((revision, Arc::new(policy)));
+            *self.policy.lock() = Some((revision, Arc::new(policy)));
         }
         let changed = std::mem::take(&mut table.changed);
         drop(table);
@@ -233,7 +233,7 @@ impl StoreContext {
 
     /// The policy, unless the store has no table yet. Any lock may be held.
     pub fn known_policy(&self) -> Option<Arc<Policy>> {
-        lock(&self.policy).as_ref().map(|(_, policy)| Arc::clone(policy))
+        self.policy.lock().as_ref().map(|(_, policy)| Arc::clone(policy))
     }
 
     /// The policy, as far as this store knows it.
@@ -244,7 +244,7 @@ impl StoreContext {
     /// True if every key of this span is in a range with a majority of its voters up. Until then, an outdated replica may turn out to
     /// be the last copy of these keys.
     pub fn is_available(&self, span: &Span) -> bool {
-        let steady = lock(&self.steady_stores).clone();
+        let steady = self.steady_stores.lock().clone();
         let has_majority =
             |voters: &[StoreId]| 2 * voters.iter().filter(|id| steady.contains(id)).count() > voters.len();
         let table = self.table();
@@ -259,19 +259,19 @@ impl StoreContext {
     /// Calls `then` after the next [`StoreContext::save`] that has all changes so far.
     pub fn after_save(&self, then: impl FnOnce() + Send + 'static) {
         let generation = self.storage.generation();
-        lock(&self.after_save).push((generation, Box::new(then)));
+        self.after_save.lock().push((generation, Box::new(then)));
     }
 
     /// True if something waits for a checkpoint.
     pub fn awaits_save(&self) -> bool {
-        !lock(&self.after_save).is_empty()
+        !self.after_save.lock().is_empty()
     }
 
     /// Makes a checkpoint if the disk has space, and calls what has waited for it. This blocks.
     pub fn save(&self) -> Result<(), Fault> {
         self.storage.save_all()?;
         let due: Vec<_> =
-            lock(&self.after_save).extract_if(.., |(generation, _)| self.storage.is_durable(*generation)).collect();
+            self.after_save.lock().extract_if(.., |(generation, _)| self.storage.is_durable(*generation)).collect();
         due.into_iter().for_each(|(_, then)| then());
         Ok(())
     }

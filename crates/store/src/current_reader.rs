@@ -1,9 +1,9 @@
 //! The reader of the state that is in force. After a repair or a snapshot from the leader, it is another one.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{PoisonError, RwLock};
 
 use kontiki_kv::Reader;
+use kontiki_sync::RwLock;
 
 /// Gives out readers of the current state.
 #[derive(Debug)]
@@ -19,12 +19,12 @@ impl CurrentReader {
 
     /// A reader of the current state.
     pub fn get(&self) -> Reader {
-        self.reader.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.reader.read().clone()
     }
 
     /// Replaces the state.
     pub fn replace(&self, reader: Reader) {
-        *self.reader.write().unwrap_or_else(PoisonError::into_inner) = reader;
+        *self.reader.write() = reader;
         self.replacements.fetch_add(1, Relaxed);
     }
 

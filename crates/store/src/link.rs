@@ -3,13 +3,14 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki_engine::ChangeOutcome;
 use kontiki_kv::{Reader, Reply, SnapshotSource};
 use kontiki_raft::{Configuration, ReadId};
+use kontiki_sync::{Mutex, MutexGuard};
 use kontiki_world::{Clock, DirectoryWatch, NumberHashing};
 use tokio::sync::{Semaphore, oneshot, watch};
 
@@ -153,12 +154,6 @@ pub struct Link {
     pub(crate) duties: DutyState,
 }
 
-/// If a lock is poisoned, a thread has panicked. In release builds that ends the process. The data under these locks is
-/// consistent after every step.
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// Counts as a caller that waits for a checkpoint, until it is dropped.
 #[derive(Debug)]
 pub struct AwaitsCheckpoint(Arc<Link>);
@@ -172,12 +167,12 @@ impl Drop for AwaitsCheckpoint {
 impl Link {
     /// The conflict that matters most.
     pub fn conflict(&self) -> Option<Conflict> {
-        lock(&self.conflicts).iter().flatten().min_by_key(|conflict| !conflict.isolated).cloned()
+        self.conflicts.lock().iter().flatten().min_by_key(|conflict| !conflict.isolated).cloned()
     }
 
     /// Records what a source knows of another lineage, and returns its former record.
     pub fn set_conflict(&self, source: ConflictSource, conflict: Option<Conflict>) -> Option<Conflict> {
-        let mut conflicts = lock(&self.conflicts);
+        let mut conflicts = self.conflicts.lock();
         let former = std::mem::replace(&mut conflicts[source as usize], conflict);
         self.isolated.store(conflicts.iter().flatten().any(|conflict| conflict.isolated), Relaxed);
         former
@@ -251,12 +246,12 @@ impl Link {
 
     /// The name of the lineage, if it is known.
     pub fn lineage_name(&self) -> Option<LineageName> {
-        *lock(&self.lineage_name)
+        *self.lineage_name.lock()
     }
 
     /// Takes a name for the lineage, unless an earlier one is known.
     pub fn hear_lineage_name(&self, heard: Option<LineageName>) {
-        let mut name = lock(&self.lineage_name);
+        let mut name = self.lineage_name.lock();
         *name = name.iter().copied().chain(heard).min();
     }
 
@@ -285,22 +280,22 @@ impl Link {
 
     /// Changes of the configuration that the leader was asked for.
     pub fn change_requests(&self) -> MutexGuard<'_, ChangeRequests> {
-        lock(&self.change_requests)
+        self.change_requests.lock()
     }
 
     /// Registers a caller that waits for the end of a change.
     pub fn expect_change(&self, id: u64, sender: oneshot::Sender<ChangeOutcome>) {
-        lock(&self.changes).insert(id, sender);
+        self.changes.lock().insert(id, sender);
     }
 
     /// Removes this caller.
     pub fn forget_change(&self, id: u64) {
-        lock(&self.changes).remove(&id);
+        self.changes.lock().remove(&id);
     }
 
     /// Reports the end of a change to the caller, if there is one here.
     pub fn answer_change(&self, id: u64, outcome: ChangeOutcome) {
-        if let Some(sender) = lock(&self.changes).remove(&id) {
+        if let Some(sender) = self.changes.lock().remove(&id) {
             let _ = sender.send(outcome);
         }
     }
@@ -335,18 +330,18 @@ impl Link {
 
     /// How many proposals are waiting.
     pub fn pending(&self) -> usize {
-        lock(&self.proposals).len()
+        self.proposals.lock().len()
     }
 
     /// Registers a client that waits until its proposal is applied here.
     pub fn expect_proposal(&self, token: u64, waiter: Waiter<Result<Applied, StoreError>>) {
-        lock(&self.proposals).insert(token, waiter);
+        self.proposals.lock().insert(token, waiter);
     }
 
     /// Responds to proposals. Tokens that nobody here waits for are ignored.
     pub fn answer_proposals(&self, answers: impl Iterator<Item = (u64, Result<Applied, StoreError>)>) {
         // A client that gets its response may propose again at once, so the lock is free by then.
-        let mut waiting = lock(&self.proposals);
+        let mut waiting = self.proposals.lock();
         let answered: Vec<_> =
             answers.filter_map(|(token, answer)| waiting.remove(&token).map(|waiter| (waiter, answer))).collect();
         drop(waiting);
@@ -357,7 +352,7 @@ impl Link {
 
     /// Adds a read. True if it is the first of a batch: then the caller must notify the engine.
     pub fn expect_read(&self, waiter: Waiter<Result<(), StoreError>>) -> bool {
-        let mut reads = lock(&self.reads);
+        let mut reads = self.reads.lock();
         if reads.stopped {
             return false; // dropping the waiter ends its waiting
         }
@@ -367,7 +362,7 @@ impl Link {
 
     /// How many reads are waiting, in a batch or for the next one.
     pub fn reads_waiting(&self) -> usize {
-        let reads = lock(&self.reads);
+        let reads = self.reads.lock();
         reads.gathering.len() + reads.batches.values().map(Vec::len).sum::<usize>()
     }
 
@@ -378,7 +373,7 @@ impl Link {
 
     /// Makes a batch of the reads that have gathered. False if there are none.
     pub fn begin_reads(&self, id: ReadId) -> bool {
-        let mut reads = lock(&self.reads);
+        let mut reads = self.reads.lock();
         let batch = std::mem::take(&mut reads.gathering);
         let any = !batch.is_empty();
         if any {
@@ -389,7 +384,7 @@ impl Link {
 
     /// Lets a batch of clients read.
     pub fn finish_reads(&self, id: ReadId) {
-        let batch = lock(&self.reads).batches.remove(&id);
+        let batch = self.reads.lock().batches.remove(&id);
         for waiter in batch.into_iter().flatten() {
             let _ = waiter.sender.send(Ok(()));
         }
@@ -397,7 +392,7 @@ impl Link {
 
     /// Returns the reads of a batch to the next one.
     pub fn return_reads(&self, id: ReadId) {
-        let mut reads = lock(&self.reads);
+        let mut reads = self.reads.lock();
         if let Some(batch) = reads.batches.remove(&id) {
             reads.gathering.extend(batch);
         }
@@ -416,43 +411,43 @@ impl Link {
 
     /// Registers a client that wants a snapshot.
     pub fn request_snapshot(&self, sender: oneshot::Sender<SnapshotSource>) {
-        if let Some(snapshot_requests) = &mut *lock(&self.snapshot_requests) {
+        if let Some(snapshot_requests) = &mut *self.snapshot_requests.lock() {
             snapshot_requests.push(sender);
         }
     }
 
     /// The clients that have asked for a snapshot since the last call.
     pub fn take_snapshot_requests(&self) -> Vec<oneshot::Sender<SnapshotSource>> {
-        lock(&self.snapshot_requests).as_mut().map(std::mem::take).unwrap_or_default()
+        self.snapshot_requests.lock().as_mut().map(std::mem::take).unwrap_or_default()
     }
 
     /// Registers a caller that wants to know everything about the replica.
     pub fn request_status(&self, sender: oneshot::Sender<kontiki_raft::Status>) {
-        let mut waiting = lock(&self.status_requests);
+        let mut waiting = self.status_requests.lock();
         waiting.retain(|sender| !sender.is_closed()); // a damaged replica answers nobody
         waiting.push(sender);
     }
 
     /// True if a caller wants to know everything about the replica.
     pub fn wants_status(&self) -> bool {
-        !lock(&self.status_requests).is_empty()
+        !self.status_requests.lock().is_empty()
     }
 
     /// Gives a description of the replica to all callers that want one.
     pub fn answer_status(&self, status: &kontiki_raft::Status) {
-        for sender in std::mem::take(&mut *lock(&self.status_requests)) {
+        for sender in std::mem::take(&mut *self.status_requests.lock()) {
             let _ = sender.send(status.clone()); // the caller may have gone
         }
     }
 
     /// Registers a caller that waits for a response of the leader.
     pub fn expect_call(&self, token: u64, waiter: Waiter<Option<Bytes>>) {
-        lock(&self.calls).insert(token, waiter);
+        self.calls.lock().insert(token, waiter);
     }
 
     /// Gives the leader's response to the caller. None if there is no leader.
     pub fn answer_call(&self, token: u64, answer: Option<Bytes>) {
-        if let Some(waiter) = lock(&self.calls).remove(&token) {
+        if let Some(waiter) = self.calls.lock().remove(&token) {
             let _ = waiter.sender.send(answer);
         }
     }
@@ -463,12 +458,12 @@ impl Link {
         let term = self.leadership.borrow().term;
         let too_long =
             |began: u64| if began == term { StoreError::Timeout } else { StoreError::TimeoutDueToLeaderFail };
-        let late: Vec<_> = lock(&self.proposals).extract_if(|_, waiter| over(waiter.since)).collect();
+        let late: Vec<_> = self.proposals.lock().extract_if(|_, waiter| over(waiter.since)).collect();
         for (_, waiter) in late {
             self.counters.proposals_failed.fetch_add(1, Relaxed);
             let _ = waiter.sender.send(Err(too_long(waiter.term)));
         }
-        let mut reads = lock(&self.reads);
+        let mut reads = self.reads.lock();
         let WaitingReads { gathering, batches, .. } = &mut *reads;
         for waiting in batches.values_mut().chain([gathering]) {
             for waiter in waiting.extract_if(.., |waiter| over(waiter.since)) {
@@ -477,29 +472,29 @@ impl Link {
             }
         }
         drop(reads);
-        lock(&self.calls).retain(|_, waiter| !over(waiter.since));
+        self.calls.lock().retain(|_, waiter| !over(waiter.since));
     }
 
     /// True if a caller has asked for something that the state machine looks for with its ticks.
     pub fn awaits_tick(&self) -> bool {
-        let has_snapshot_requests = lock(&self.snapshot_requests).as_ref().is_some_and(|all| !all.is_empty());
+        let has_snapshot_requests = self.snapshot_requests.lock().as_ref().is_some_and(|all| !all.is_empty());
         has_snapshot_requests || self.wants_status()
     }
 
     /// True if the engine has stopped.
     pub fn has_stopped(&self) -> bool {
-        lock(&self.reads).stopped
+        self.reads.lock().stopped
     }
 
     /// Ends all waiting, because the engine has stopped.
     pub fn stop(&self) {
-        for (_, waiter) in lock(&self.proposals).drain() {
+        for (_, waiter) in self.proposals.lock().drain() {
             let _ = waiter.sender.send(Err(StoreError::Stopped));
         }
-        *lock(&self.reads) = WaitingReads { stopped: true, ..WaitingReads::default() };
-        lock(&self.calls).clear();
-        lock(&self.changes).clear();
-        *lock(&self.snapshot_requests) = None;
+        *self.reads.lock() = WaitingReads { stopped: true, ..WaitingReads::default() };
+        self.calls.lock().clear();
+        self.changes.lock().clear();
+        *self.snapshot_requests.lock() = None;
         self.renewals.stop();
     }
 }

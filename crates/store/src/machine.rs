@@ -2,8 +2,8 @@
 //! leader ends leases.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
@@ -19,6 +19,7 @@ use kontiki_raft::planted::planted;
 use kontiki_raft::{
     Configuration, Exclusion, Index, Leadership as RaftLeadership, LogPosition, ReadId, RoleKind, SnapshotMeta, Term,
 };
+use kontiki_sync::Mutex;
 use kontiki_world::{Clock, Entropy};
 
 use self::receiving::Receiving;
@@ -399,7 +400,7 @@ impl StateMachine for StoreMachine {
         let total = self.kv.reader().size().0;
         let (generation, begun) = (self.generation.clone(), self.generation.present());
         Some(Box::new(move || {
-            let mut scrub = scrub.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut scrub = scrub.lock();
             match scrub.next(SCRUB_BYTES) {
                 Ok(scrubbed) => Ok(ScrubbedState { bytes: scrubbed.bytes, total }),
                 // The error belongs to a state that was replaced meanwhile.

@@ -3,13 +3,14 @@
 use std::net::IpAddr;
 use std::path::Path;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use kontiki_engine::{Engine, EngineError, Event, GroupStart, Inbox, Runtime, StateMachine, Timings};
 use kontiki_kv::{Kv, Options as KvOptions};
 use kontiki_log::{Contents, Finding, Log};
 use kontiki_raft::{Configuration, NodeId};
+use kontiki_sync::Mutex;
 use kontiki_transport::{Identity as PeerIdentity, Options as TransportOptions, Received, Tend, Transport};
 use kontiki_world::{DirectoryLock, Disk, RealDisk};
 use tokio::sync::{mpsc, watch};
@@ -420,7 +421,7 @@ impl Opened {
         .map_err(|source| StartError::Io { action: "start threads for", path: data_dir, source })?;
         let tasks = tasks.into_iter().map(tokio::spawn).collect();
         let running = Running { waits, runtime, tasks, _lock: lock };
-        *store.0.running.lock().unwrap_or_else(std::sync::PoisonError::into_inner) = Some(running);
+        *store.0.running.lock() = Some(running);
         Ok(store)
     }
 

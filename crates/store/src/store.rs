@@ -5,12 +5,13 @@ use std::future::Future;
 use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use kontiki_engine::{Inbox, Orders, Runtime, Timings};
 use kontiki_kv::{Alarm, Command, KvError, OperationError, Proposer, Reader};
 use kontiki_raft::Configuration;
+use kontiki_sync::Mutex;
 use kontiki_world::{DirectoryLock, before};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
@@ -374,7 +375,7 @@ impl Store {
     /// directory could replace the rest unnoticed. A slow or full disk must not hold up the stop for that.
     async fn last_checkpoint(&self) {
         let parts = &*self.0;
-        if parts.running.lock().unwrap_or_else(PoisonError::into_inner).is_some() {
+        if parts.running.lock().is_some() {
             let (sender, saved) = tokio::sync::oneshot::channel();
             parts.link.request_snapshot(sender);
             let _awaits = parts.link.await_checkpoint();
@@ -395,7 +396,7 @@ impl Store {
         }
         self.last_checkpoint().await;
         inbox.close();
-        let running = self.0.running.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let running = self.0.running.lock().take();
         if let Some(Running { waits, runtime, tasks, _lock }) = running {
             drop(waits);
             tasks.iter().for_each(JoinHandle::abort);

@@ -2,7 +2,8 @@
 
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
-use std::sync::{Mutex, PoisonError};
+
+use kontiki_sync::Mutex;
 
 use crate::TlsError;
 
@@ -37,7 +38,7 @@ impl<T: Clone> Reloading<T> {
 
     /// The value for the current files, or the last good one if they cannot be used.
     pub(crate) fn get(&self) -> T {
-        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.current.lock();
         let stamp = stamp(&self.paths);
         if stamp != current.stamp {
             current.stamp = stamp;
@@ -59,7 +60,7 @@ impl<T: Clone> Reloading<T> {
 
     /// Why the files could not be used when they were last read.
     pub(crate) fn error(&self) -> Option<String> {
-        self.current.lock().unwrap_or_else(PoisonError::into_inner).error.clone()
+        self.current.lock().error.clone()
     }
 }
 

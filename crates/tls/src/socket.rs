@@ -4,9 +4,9 @@
 //! Records that the system does not accept stay in a bounded buffer until [`TlsSocket::try_flush`].
 
 use std::io::{self, BufRead, ErrorKind, IoSlice, Read, Write};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::BytesMut;
+use kontiki_sync::{Mutex, MutexGuard};
 use rustls::Connection;
 use tokio_rustls::{client, server};
 
@@ -142,7 +142,7 @@ impl TlsSocket {
     }
 
     fn lock(&self) -> MutexGuard<'_, Connection> {
-        self.connection.lock().unwrap_or_else(PoisonError::into_inner)
+        self.connection.lock()
     }
 }
 

@@ -5,16 +5,16 @@
 //! accept at once is left to the connection's task.
 
 use std::io::{self, ErrorKind};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use kontiki_sync::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
 use crate::frame::{Class, Frame};
 use crate::keepalive::{Keepalive, KeepaliveStep};
 use crate::pending::{NotTaken, Pending};
-use crate::report::lock;
 use crate::statistics::Counters;
 use crate::stream::Stream;
 
@@ -79,16 +79,16 @@ impl Link {
     }
 
     pub(crate) fn is_connected(&self) -> bool {
-        lock(&self.queue).connection.is_some()
+        self.queue.lock().connection.is_some()
     }
 
     /// How long it has been connected.
     pub(crate) fn connected_for(&self) -> Option<Duration> {
-        lock(&self.queue).connection.as_ref().map(|connection| connection.since.elapsed())
+        self.queue.lock().connection.as_ref().map(|connection| connection.since.elapsed())
     }
 
     pub(crate) fn bytes_pending(&self) -> u64 {
-        lock(&self.queue).pending.bytes() as u64
+        self.queue.lock().pending.bytes() as u64
     }
 
     /// Queues frames, and writes them at once if they are small. Without a connection they are dropped, because they
@@ -99,7 +99,7 @@ impl Link {
 
     /// The same for [runs](crate::codec::batch::runs) of frames.
     pub(crate) fn send_runs<'a>(&self, runs: impl Iterator<Item = &'a [Frame]>, writer: Writer, counters: &Counters) {
-        let mut guard = lock(&self.queue);
+        let mut guard = self.queue.lock();
         let queue = &mut *guard;
         let was_empty = queue.pending.is_empty();
         let (mut sent, mut dropped) = (0, 0);
@@ -137,7 +137,7 @@ impl Link {
     /// closed.
     pub(crate) fn attach(&self, stream: Arc<Stream>, boot: u64) -> oneshot::Receiver<()> {
         let (cut, ended) = oneshot::channel();
-        let mut queue = lock(&self.queue);
+        let mut queue = self.queue.lock();
         queue.pending.clear();
         queue.connection =
             Some(Connection { stream, boot, since: Instant::now(), keepalive: Keepalive::default(), _cut: cut });
@@ -146,14 +146,14 @@ impl Link {
 
     /// Drops the connection, if there is one, and the queue, because half a frame may have been sent already.
     pub(crate) fn detach(&self) {
-        let mut queue = lock(&self.queue);
+        let mut queue = self.queue.lock();
         queue.connection = None;
         queue.pending.clear();
     }
 
     /// Drops a connection to a process with another boot number.
     pub(crate) fn detach_unless(&self, boot: u64) {
-        let mut queue = lock(&self.queue);
+        let mut queue = self.queue.lock();
         if queue.connection.as_ref().is_some_and(|connection| connection.boot != boot) {
             queue.connection = None;
             queue.pending.clear();
@@ -179,12 +179,12 @@ impl Link {
 
     /// Writes as much as the socket accepts now, up to a limit.
     pub(crate) fn flush(&self, counters: &Counters) -> io::Result<Flushed> {
-        lock(&self.queue).flush(WRITE_BYTES_MAX, counters)
+        self.queue.lock().flush(WRITE_BYTES_MAX, counters)
     }
 
     /// Sends a ping, unless other traffic shows that the connection works. Returns false if the peer does not respond.
     pub(crate) fn ping(&self, stamp: u64) -> bool {
-        let mut guard = lock(&self.queue);
+        let mut guard = self.queue.lock();
         let queue = &mut *guard;
         let Some(connection) = &mut queue.connection else { return true };
         let step = connection.keepalive.check(!queue.pending.is_empty());
@@ -198,7 +198,7 @@ impl Link {
 
     /// The last ping was answered.
     pub(crate) fn ping_answered(&self) {
-        if let Some(connection) = &mut lock(&self.queue).connection {
+        if let Some(connection) = &mut self.queue.lock().connection {
             connection.keepalive.answered();
         }
     }

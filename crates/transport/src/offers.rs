@@ -1,15 +1,15 @@
 //! The socket that an unreachable peer has offered for the next connection to it ([`crate::reverse`]).
 
 use std::io;
-use std::sync::Mutex;
 use std::time::Duration;
 
+use kontiki_sync::Mutex;
 use kontiki_tls::PlainSocket;
 use tokio::io::AsyncWriteExt;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::report::{WarnLimit, lock};
+use crate::report::WarnLimit;
 
 /// An unused socket is replaced after this time, because a NAT gateway or a firewall may silently forget it.
 pub(crate) const RENEWAL: Duration = Duration::from_secs(5);
@@ -43,13 +43,13 @@ fn is_recent(offered: Option<Instant>) -> bool {
 
 impl Offers {
     pub(crate) fn put(&self, socket: PlainSocket) {
-        *lock(&self.socket) = Some(socket);
+        *self.socket.lock() = Some(socket);
         self.latest.send_replace(Some(Instant::now()));
     }
 
     /// Forgets the offer of a process that is no longer connected.
     pub(crate) fn clear(&self) {
-        *lock(&self.socket) = None;
+        *self.socket.lock() = None;
         self.latest.send_replace(None);
     }
 
@@ -67,7 +67,7 @@ impl Offers {
     pub(crate) async fn take(&self) -> io::Result<PlainSocket> {
         let mut arrivals = self.latest.subscribe();
         while self.are_active() {
-            let socket = lock(&self.socket).take();
+            let socket = self.socket.lock().take();
             if let Some(mut socket) = socket {
                 socket.write_u8(HANDOVER).await?;
                 return Ok(socket);

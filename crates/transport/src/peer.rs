@@ -8,10 +8,11 @@
 //! - A peer is suspected once per outage. A new boot number ends the outage, and so does a new connection for consensus
 //!   traffic. One for snapshots does not, because its handshake may have been running when the peer died.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use kontiki_raft::NodeId;
+use kontiki_sync::Mutex;
 use kontiki_tls::PlainSocket;
 use tokio::sync::{Notify, oneshot};
 use tokio::task::{AbortHandle, JoinHandle};
@@ -24,7 +25,7 @@ use crate::listener::Origin;
 use crate::offers::{Offers, Route};
 use crate::options::Options;
 use crate::received::Received;
-use crate::report::{Reporter, WarnLimit, lock};
+use crate::report::{Reporter, WarnLimit};
 use crate::statistics::{Counters, PeerStatistics};
 use crate::stream::Stream;
 
@@ -109,27 +110,27 @@ impl Peer {
     }
 
     pub(crate) fn addresses(&self) -> Vec<String> {
-        let mut addresses = lock(&self.addresses).clone();
-        let told = lock(&self.told).clone();
+        let mut addresses = self.addresses.lock().clone();
+        let told = self.told.lock().clone();
         addresses.extend(told.into_iter().filter(|address| !addresses.contains(address)).collect::<Vec<_>>());
         addresses
     }
 
     /// True if a connection that the peer dialed is open.
     pub(crate) fn is_heard(&self) -> bool {
-        lock(&self.state).accepted.iter().any(Option::is_some)
+        self.state.lock().accepted.iter().any(Option::is_some)
     }
 
     /// True if the peer's process with this boot number has a consensus connection to this member.
     pub(crate) fn is_connected_as(&self, boot: u64) -> bool {
-        lock(&self.state).accepted[Class::Consensus.slot()].as_ref().is_some_and(|accepted| accepted.boot == boot)
+        self.state.lock().accepted[Class::Consensus.slot()].as_ref().is_some_and(|accepted| accepted.boot == boot)
     }
 
     /// True if this member reaches the peer, but lacks a direct connection from it. A connection that has been silent
     /// for `silence_max` does not count: a firewall that drops packets also drops the one that closes the connection.
     pub(crate) fn cannot_connect_back(&self, silence_max: Duration) -> bool {
         let works = |accepted: &Accepted| accepted.route == Route::Direct && accepted.last_read.elapsed() < silence_max;
-        let connects_back = lock(&self.state).accepted.iter().all(|accepted| accepted.as_ref().is_some_and(works));
+        let connects_back = self.state.lock().accepted.iter().all(|accepted| accepted.as_ref().is_some_and(works));
         !connects_back && self.link(Class::Consensus).is_connected()
     }
 
@@ -156,34 +157,34 @@ impl Peer {
     /// True if the layer above knows the peer at this address. An address that only the peer itself has sent does not
     /// count.
     pub(crate) fn is_known_at(&self, address: &str) -> bool {
-        lock(&self.addresses).iter().any(|known| known == address)
+        self.addresses.lock().iter().any(|known| known == address)
     }
 
     /// Sets the addresses that the peer itself has sent. They are tried after those from the layer above, which may be
     /// older or newer.
     pub(crate) fn tells(&self, addresses: &[String]) {
-        addresses.clone_into(&mut lock(&self.told));
+        addresses.clone_into(&mut self.told.lock());
     }
 
     /// The peer has answered at an address that was not known. That counts until it sends its addresses itself.
     pub(crate) fn found_at(&self, address: String) {
-        lock(&self.told).insert(0, address);
+        self.told.lock().insert(0, address);
         self.links.iter().for_each(Link::redial_now);
     }
 
     /// The addresses that the peer has sent on a connection that is still open.
     pub(crate) fn told(&self) -> Vec<String> {
-        if self.is_heard() { lock(&self.told).clone() } else { Vec::new() }
+        if self.is_heard() { self.told.lock().clone() } else { Vec::new() }
     }
 
     /// The new addresses are used from the next dial on.
     pub(crate) fn set_addresses(&self, addresses: Vec<String>) {
-        *lock(&self.addresses) = addresses;
+        *self.addresses.lock() = addresses;
     }
 
     /// Stores the tasks that dial the peer, until it is removed.
     pub(crate) fn keep(&self, dialers: Vec<Task>) {
-        lock(&self.state).dialers = dialers;
+        self.state.lock().dialers = dialers;
     }
 
     /// Sends frames on the connections of their classes.
@@ -206,7 +207,7 @@ impl Peer {
 
     /// A dialed connection is open. Returns none if the peer was removed in the meantime.
     pub(crate) fn dialed(&self, class: Class, stream: Arc<Stream>, boot: u64) -> Option<oneshot::Receiver<()>> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         if state.closed {
             return None;
         }
@@ -232,7 +233,7 @@ impl Peer {
         route: Route,
         receive: impl FnOnce(u64) -> Task,
     ) -> Result<(), String> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         if state.closed {
             return Err(format!("unknown peer: the peer at {address} has been removed from the cluster"));
         }
@@ -263,7 +264,7 @@ impl Peer {
     /// Delivers frames from an accepted connection. Returns false, and delivers nothing, if the connection is no longer
     /// current.
     pub(crate) fn deliver(&self, class: Class, number: u64, batch: Vec<Received>) -> bool {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let counts = state.is_current(class, number);
         if counts && let Some(accepted) = &mut state.accepted[class.slot()] {
             accepted.last_read = Instant::now();
@@ -277,7 +278,7 @@ impl Peer {
 
     /// An accepted connection has ended. `lost` is true if the other side ended it.
     pub(crate) fn accepted_ended(&self, class: Class, number: u64, lost: bool) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         if !state.is_current(class, number) {
             return;
         }
@@ -293,7 +294,7 @@ impl Peer {
 
     /// A dialed connection has ended. `lost` is true if the other side ended it.
     pub(crate) fn dialed_ended(&self, class: Class, boot: u64, lost: bool) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         self.link(class).detach();
         self.counters.disconnects.add(1);
         if lost && class == Class::Consensus {
@@ -304,7 +305,7 @@ impl Peer {
     /// No address of the peer accepts connections. If the peer still has a connection to this member, it is alive
     /// nevertheless.
     pub(crate) fn dial_refused(&self) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         if state.accepted[Class::Consensus.slot()].is_none() {
             self.suspect(&mut state, None);
         }
@@ -312,7 +313,7 @@ impl Peer {
 
     /// Closes all connections and ends all tasks. Nothing more is delivered from or about the peer.
     pub(crate) fn close(&self) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.closed = true;
         state.dialers.clear();
         self.offers.clear();
@@ -327,7 +328,7 @@ impl Peer {
         PeerStatistics {
             connected: self.link(Class::Consensus).is_connected(),
             connected_for: self.link(Class::Consensus).connected_for(),
-            accepted: lock(&self.state).accepted[Class::Consensus.slot()].is_some(),
+            accepted: self.state.lock().accepted[Class::Consensus.slot()].is_some(),
             frames_sent: counters.frames_sent.get(),
             bytes_sent: counters.bytes_sent.get(),
             frames_dropped: counters.frames_dropped.get(),

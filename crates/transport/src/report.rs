@@ -2,9 +2,10 @@
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use kontiki_sync::Mutex;
 use tokio::time::Instant;
 
 use crate::received::Received;
@@ -85,7 +86,7 @@ impl WarnLimit {
 
     /// True if the warning may be logged now. It then counts as logged.
     pub(crate) fn is_due(&self) -> bool {
-        let mut last = lock(&self.0);
+        let mut last = self.0.lock();
         let due = last.is_none_or(|last| last.elapsed() >= WarnLimit::PAUSE);
         if due {
             *last = Some(Instant::now());
@@ -95,11 +96,6 @@ impl WarnLimit {
 
     /// The problem is solved: the next one is logged at once.
     pub(crate) fn reset(&self) {
-        *lock(&self.0) = None;
+        *self.0.lock() = None;
     }
-}
-
-/// Locks a mutex. The guarded data is consistent after every statement, so a panic of another holder does no harm.
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki_raft::NodeId;
+use kontiki_sync::{Mutex, RwLock};
 use kontiki_tls::{Acceptor, Connector};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -27,7 +28,7 @@ use crate::member_list::{AskError, AskFailure, Tell, ask_status_on};
 use crate::offers::Route;
 use crate::options::{Identity, Options};
 use crate::peer::{Peer, Task};
-use crate::report::{Deliver, Reporter, Tend, WarnLimit, lock};
+use crate::report::{Deliver, Reporter, Tend, WarnLimit};
 use crate::reverse;
 use crate::screening::{Screening, Stranger};
 use crate::search;
@@ -125,7 +126,7 @@ impl Transport {
             Task::new(&transport.shared.runtime.spawn(accept::accept(transport.shared.clone(), listener, tls)))
         };
         let acceptors = listeners.into_iter().map(accept).collect();
-        *transport.acceptors.lock().unwrap_or_else(PoisonError::into_inner) = acceptors;
+        *transport.acceptors.lock() = acceptors;
         Ok(transport)
     }
 
@@ -157,8 +158,8 @@ impl Transport {
     /// Replaces the set of peers. The connections of removed peers are closed. New addresses of the others are used
     /// from the next dial on.
     pub fn set_peers(&self, peers: Vec<(NodeId, Vec<String>)>) {
-        let mut guests = write(&self.shared.guests);
-        let mut former = write(&self.shared.peers);
+        let mut guests = self.shared.guests.write();
+        let mut former = self.shared.peers.write();
         let mut current = BTreeMap::new();
         for (id, addresses) in peers {
             if id == self.shared.identity.member_id {
@@ -182,16 +183,16 @@ impl Transport {
 
     /// Sets the members that were removed for good. They are told so when they connect.
     pub fn set_removed(&self, removed: BTreeSet<NodeId>) {
-        let mut guests = write(&self.shared.guests);
+        let mut guests = self.shared.guests.write();
         removed.iter().filter_map(|id| guests.remove(id)).for_each(|peer| peer.close());
         drop(guests);
-        *write(&self.shared.removed) = removed;
+        *self.shared.removed.write() = removed;
     }
 
     /// Sets this member's addresses, `host:port` each. They are sent with every dial, so that a peer that does not know
     /// this member yet can answer.
     pub fn set_own_addresses(&self, addresses: Vec<String>) {
-        *write(&self.shared.own_addresses) = addresses;
+        *self.shared.own_addresses.write() = addresses;
     }
 
     /// Names an address at which some peer may be by now. While a peer cannot be reached, this member asks who is there.
@@ -203,31 +204,31 @@ impl Transport {
                 search::search(&address, shared.identity.cluster_id, dialer, || shared.all_peers()).await;
             }))
         };
-        lock(&self.searches).entry(address).or_insert_with_key(start);
+        self.searches.lock().entry(address).or_insert_with_key(start);
     }
 
     /// The addresses that connected members have sent, also those that are not among the peers.
     #[must_use]
     pub fn told_addresses(&self) -> Vec<(NodeId, String)> {
         let mut all = self.shared.all_peers();
-        all.extend(read(&self.shared.guests).values().cloned());
+        all.extend(self.shared.guests.read().values().cloned());
         all.iter().flat_map(|peer| peer.told().into_iter().map(|address| (peer.id, address))).collect()
     }
 
     /// Sets the local address for new connections to peers. Without one the system chooses.
     pub fn dial_from(&self, local_address: Option<IpAddr>) {
-        *write(&self.shared.local_address) = local_address;
+        *self.shared.local_address.write() = local_address;
     }
 
     /// Sets the answer to requests for the list of members.
     pub fn answer_with(&self, tell: Tell) {
-        *write(&self.shared.tell) = Some(tell);
+        *self.shared.tell.write() = Some(tell);
     }
 
     /// Sets what peers get from [`Transport::ask_status`]. This is for Kontiki's own crates, and may change.
     #[doc(hidden)]
     pub fn offer_status(&self, tell: Option<Tell>) {
-        *write(&self.shared.status) = tell;
+        *self.shared.status.write() = tell;
     }
 
     /// Asks a peer for its status, at all its addresses at once. `None` if it offers none. This is for Kontiki's own crates, and may
@@ -267,7 +268,7 @@ impl Transport {
 
     /// Sets what looks at new connections. To see all dials, set it before any peer has an address.
     pub fn screen_with(&self, screening: Arc<dyn Screening>) {
-        *write(&self.shared.screening) = Some(screening);
+        *self.shared.screening.write() = Some(screening);
     }
 
     /// Changes whenever a [`Stranger`] dials this member. It is refused, and tries again within some seconds.
@@ -285,7 +286,7 @@ impl Transport {
     /// The counters of each peer.
     #[must_use]
     pub fn statistics(&self) -> BTreeMap<NodeId, PeerStatistics> {
-        let peers = read(&self.shared.peers);
+        let peers = self.shared.peers.read();
         peers.iter().map(|(id, peer)| (*id, peer.statistics())).collect()
     }
 
@@ -293,13 +294,13 @@ impl Transport {
     /// already begun. The ports are free when the runtime has ended the tasks.
     pub fn shutdown(&self) {
         self.shared.reporter.close();
-        lock(&self.acceptors).clear();
-        lock(&self.searches).clear();
-        *write(&self.shared.tell) = None;
-        *write(&self.shared.status) = None;
+        self.acceptors.lock().clear();
+        self.searches.lock().clear();
+        *self.shared.tell.write() = None;
+        *self.shared.status.write() = None;
         self.set_peers(Vec::new());
-        *write(&self.shared.screening) = None;
-        std::mem::take(&mut *write(&self.shared.guests)).values().for_each(|peer| peer.close());
+        *self.shared.screening.write() = None;
+        std::mem::take(&mut *self.shared.guests.write()).values().for_each(|peer| peer.close());
     }
 }
 
@@ -320,12 +321,12 @@ impl fmt::Debug for Transport {
 
 impl TransportState {
     pub(crate) fn peer(&self, id: NodeId) -> Option<Arc<Peer>> {
-        let known = read(&self.peers).get(&id).cloned();
-        known.or_else(|| read(&self.guests).get(&id).cloned())
+        let known = self.peers.read().get(&id).cloned();
+        known.or_else(|| self.guests.read().get(&id).cloned())
     }
 
     pub(crate) fn all_peers(&self) -> Vec<Arc<Peer>> {
-        read(&self.peers).values().cloned().collect()
+        self.peers.read().values().cloned().collect()
     }
 
     /// The peer that sent this hello. A member of this cluster that sends its addresses is accepted before the layer
@@ -340,8 +341,8 @@ impl TransportState {
             if !ours || addresses.is_empty() || self.is_removed(id) || self.reporter.is_closed() {
                 return None;
             }
-            let mut guests = write(&self.guests);
-            if let Some(known) = read(&self.peers).get(&id) {
+            let mut guests = self.guests.write();
+            if let Some(known) = self.peers.read().get(&id) {
                 return Some(known.clone()); // added in the meantime
             }
             if guests.len() >= GUESTS_MAX && !guests.contains_key(&id) {
@@ -373,36 +374,36 @@ impl TransportState {
 
     /// The addresses of this member.
     pub(crate) fn own_addresses(&self) -> Vec<String> {
-        read(&self.own_addresses).clone()
+        self.own_addresses.read().clone()
     }
 
     /// The local address for connections to peers.
     pub(crate) fn local_address(&self) -> Option<IpAddr> {
-        *read(&self.local_address)
+        *self.local_address.read()
     }
 
     pub(crate) fn is_removed(&self, id: NodeId) -> bool {
-        read(&self.removed).contains(&id)
+        self.removed.read().contains(&id)
     }
 
     /// The answer to a request for the list of members, if there is one yet.
     pub(crate) fn tell(&self) -> Option<Bytes> {
-        let tell = read(&self.tell).clone();
+        let tell = self.tell.read().clone();
         tell.map(|tell| tell())
     }
 
     pub(crate) fn status(&self) -> Option<Bytes> {
-        let tell = read(&self.status).clone();
+        let tell = self.status.read().clone();
         tell.map(|tell| tell())
     }
 
     pub(crate) fn screening(&self) -> Option<Arc<dyn Screening>> {
-        read(&self.screening).clone()
+        self.screening.read().clone()
     }
 
     /// The host names and IP addresses of all peers.
     pub(crate) fn hosts(&self) -> Vec<String> {
-        let peers = self.peers.read().unwrap_or_else(PoisonError::into_inner);
+        let peers = self.peers.read();
         let addresses: Vec<String> = peers.values().flat_map(|peer| peer.addresses()).collect();
         let in_network = addresses.iter().map(|address| Address::of(address)).filter(|address| !address.is_path);
         in_network.map(|address| address.host().to_owned()).collect()
@@ -439,14 +440,6 @@ async fn ask_status_at(
         Dialed::Plain(stream) => ask_status_on(stream, expected).await,
         Dialed::Tls(stream) => ask_status_on(stream, expected).await,
     }
-}
-
-fn read<T>(lock: &RwLock<T>) -> RwLockReadGuard<'_, T> {
-    lock.read().unwrap_or_else(PoisonError::into_inner)
-}
-
-fn write<T>(lock: &RwLock<T>) -> RwLockWriteGuard<'_, T> {
-    lock.write().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn take_over(listener: Listener) -> io::Result<(Listening, Option<Arc<Acceptor>>)> {

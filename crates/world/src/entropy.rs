@@ -1,6 +1,6 @@
 //! Random numbers: from the operating system, or from a seed.
 
-use std::sync::{Mutex, PoisonError};
+use kontiki_sync::Mutex;
 
 /// 64 random bits from the operating system.
 ///
@@ -54,7 +54,7 @@ impl SeededEntropy {
 
 impl Entropy for SeededEntropy {
     fn draw(&self) -> u64 {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).next_u64()
+        self.0.lock().next_u64()
     }
 }
 

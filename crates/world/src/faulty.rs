@@ -8,8 +8,10 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
+
+use kontiki_sync::{Condvar, Mutex, MutexGuard};
 
 use crate::disk::{Disk, DiskSpace, File, OpenMode};
 use crate::entropy::Random;
@@ -220,7 +222,7 @@ impl FaultyDisk {
 
 impl Script {
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Counts an operation and decides what happens to it. Delays and hanging take place here.
@@ -251,7 +253,7 @@ impl Script {
             let releases = state.releases;
             state.hanging += 1;
             while state.releases == releases {
-                state = self.released.wait(state).unwrap_or_else(PoisonError::into_inner);
+                state = self.released.wait(state);
             }
             state.hanging -= 1;
         }

@@ -4,8 +4,9 @@ use std::fs::{self, DirBuilder, OpenOptions};
 use std::io::{self, Read};
 use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
+use kontiki_sync::Mutex;
 use rustix::fs::{FlockOperation, OFlags, flock, statvfs};
 use rustix::io::Errno;
 
@@ -145,7 +146,7 @@ impl File for RealFile {
 
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         if let Some(Some(direct)) = self.direct.get() {
-            direct.lock().unwrap_or_else(PoisonError::into_inner).forget();
+            direct.lock().forget();
         }
         self.file.write_all_at(bytes, offset)
     }
@@ -153,7 +154,7 @@ impl File for RealFile {
     fn append(&self, bytes: &[u8], offset: u64) -> io::Result<bool> {
         let direct = self.direct.get_or_init(|| platform::current().open_direct(&self.file).map(Mutex::new));
         let Some(direct) = direct else { return Ok(false) };
-        direct.lock().unwrap_or_else(PoisonError::into_inner).append(&self.file, bytes, offset)
+        direct.lock().append(&self.file, bytes, offset)
     }
 
     fn sync_data(&self) -> io::Result<()> {

@@ -7,7 +7,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use kontiki_sync::{Mutex, MutexGuard};
 
 use crate::disk::{Disk, File, OpenMode};
 use crate::entropy::Random;
@@ -95,7 +97,7 @@ impl SimDisk {
     pub fn copy(&self, seed: u64) -> io::Result<SimDisk> {
         let copy = SimDisk::new(seed);
         let names = |(dir, found): (&PathBuf, &Directory)| (dir.clone(), found.seen.keys().cloned().collect());
-        let directories: Vec<(PathBuf, Vec<String>)> = lock(&self.state).directories.iter().map(names).collect();
+        let directories: Vec<(PathBuf, Vec<String>)> = self.state.lock().directories.iter().map(names).collect();
         for (dir, names) in directories {
             copy.create_dir_all(&dir)?;
             for path in names.iter().map(|name| self.join(&dir, name)) {
@@ -114,7 +116,7 @@ impl SimDisk {
     /// the unsynced changes to names, the first ones survive, up to a random point. Files that were opened before
     /// return errors from now on.
     pub fn crash(&self) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let State { random, generation, directories, changes_left, power_failed, .. } = &mut *state;
         (*changes_left, *power_failed) = (None, false);
         *generation += 1;
@@ -127,7 +129,7 @@ impl SimDisk {
             }
             for inode in names.values() {
                 if done.insert(inode.number) {
-                    lock(&inode.body).crash(random);
+                    inode.body.lock().crash(random);
                 }
             }
             directory.seen.clone_from(&names);
@@ -138,49 +140,49 @@ impl SimDisk {
     /// Simulates the end of a process: files that were opened before return errors from now on. Nothing is lost, and nothing
     /// becomes durable.
     pub fn close_files(&self) {
-        lock(&self.state).generation += 1;
+        self.state.lock().generation += 1;
     }
 
     /// While true, every sync fails, and the data that it should have made durable is lost at the next crash. A later
     /// successful sync does not help, as on Linux.
     pub fn fail_syncs(&self, fail: bool) {
-        lock(&self.state).syncs_fail = fail;
+        self.state.lock().syncs_fail = fail;
     }
 
     /// Lets one sync fail after this many successful ones (`None` for no failure). The data that it should have made
     /// durable is lost at the next crash, as with [`SimDisk::fail_syncs`].
     pub fn fail_one_sync_after(&self, syncs: Option<u64>) {
-        lock(&self.state).sync_fails_after = syncs;
+        self.state.lock().sync_fails_after = syncs;
     }
 
     /// Limits by how many bytes files may grow in total. `None` removes the limit.
     pub fn full(&self, bytes_left: Option<u64>) {
-        lock(&self.state).bytes_left = bytes_left;
+        self.state.lock().bytes_left = bytes_left;
     }
 
     /// While true, a sync of a file with unsynced data fails because the disk is full. This happens with network file
     /// systems, with quotas, and with file systems that write all data to new places. The data is lost, as with
     /// [`SimDisk::fail_syncs`].
     pub fn full_at_sync(&self, full: bool) {
-        lock(&self.state).full_at_sync = full;
+        self.state.lock().full_at_sync = full;
     }
 
     /// Number of syncs of files and directories, including failed ones.
     #[must_use]
     pub fn syncs(&self) -> u64 {
-        lock(&self.state).syncs
+        self.state.lock().syncs
     }
 
     /// Number of syncs that failed because a test asked for it.
     #[must_use]
     pub fn syncs_failed(&self) -> u64 {
-        lock(&self.state).syncs_failed
+        self.state.lock().syncs_failed
     }
 
     /// Number of bytes written.
     #[must_use]
     pub fn bytes_written(&self) -> u64 {
-        lock(&self.state).bytes_written
+        self.state.lock().bytes_written
     }
 }
 
@@ -245,7 +247,7 @@ impl Disk for SimDisk {
 
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
         let (dir, name) = split(path)?;
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let generation = state.generation;
         let number = state.inodes_made;
         if !state.directory(dir)?.seen.contains_key(&name) && mode != OpenMode::Existing {
@@ -267,7 +269,7 @@ impl Disk for SimDisk {
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         for dir in path.ancestors() {
             state.directories.entry(dir.to_path_buf()).or_default();
         }
@@ -275,11 +277,11 @@ impl Disk for SimDisk {
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
-        Ok(lock(&self.state).directory(dir)?.seen.keys().cloned().collect())
+        Ok(self.state.lock().directory(dir)?.seen.keys().cloned().collect())
     }
 
     fn list_dirs(&self, dir: &Path) -> io::Result<Vec<String>> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.directory(dir)?;
         let below = state.directories.keys().filter(|path| path.parent() == Some(dir));
         Ok(below.filter_map(|path| Some(path.file_name()?.to_str()?.to_owned())).collect())
@@ -291,7 +293,7 @@ impl Disk for SimDisk {
         if dir != dir_after {
             return Err(io::Error::new(io::ErrorKind::CrossesDevices, "a simulated rename stays in its directory"));
         }
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.count_change()?;
         let directory = state.directory(dir)?;
         if !directory.seen.contains_key(&old) {
@@ -303,7 +305,7 @@ impl Disk for SimDisk {
 
     fn remove(&self, path: &Path) -> io::Result<()> {
         let (dir, name) = split(path)?;
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.count_change()?;
         if state.fatal_removal.take_if(|fatal| fatal == dir).is_some() {
             state.changes_left = Some(0);
@@ -318,7 +320,7 @@ impl Disk for SimDisk {
 
     fn link(&self, from: &Path, to: &Path) -> io::Result<()> {
         let ((dir, old), (other_dir, new)) = (split(from)?, split(to)?);
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.count_change()?;
         let inode = state.directory(dir)?.seen.get(&old).cloned().ok_or_else(|| not_found(from))?;
         let directory = state.directory(other_dir)?;
@@ -331,14 +333,14 @@ impl Disk for SimDisk {
 
     fn names(&self, path: &Path) -> io::Result<u64> {
         let (dir, name) = split(path)?;
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let number = state.directory(dir)?.seen.get(&name).ok_or_else(|| not_found(path))?.number;
         let all = state.directories.values().flat_map(|directory| directory.seen.values());
         Ok(all.filter(|inode| inode.number == number).count() as u64)
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.count_sync()?;
         let directory = state.directory(dir)?;
         directory.changes.clear();
@@ -347,7 +349,7 @@ impl Disk for SimDisk {
     }
 
     fn exists(&self, path: &Path) -> io::Result<bool> {
-        let state = lock(&self.state);
+        let state = self.state.lock();
         if state.directories.contains_key(path) {
             return Ok(true);
         }
@@ -366,13 +368,13 @@ struct SimFile {
 impl SimFile {
     /// Locks the disk and then the file. Returns an error if the file was opened in an earlier generation.
     fn enter(&self) -> io::Result<(MutexGuard<'_, State>, MutexGuard<'_, Body>)> {
-        let state = lock(&self.disk.state);
+        let state = self.disk.state.lock();
         if state.generation != self.generation {
             return Err(io::Error::other(
                 "this file was opened before the simulated disk crashed or its process ended",
             ));
         }
-        Ok((state, lock(&self.inode.body)))
+        Ok((state, self.inode.body.lock()))
     }
 }
 
@@ -434,10 +436,6 @@ impl File for SimFile {
     fn len(&self) -> io::Result<u64> {
         Ok(self.enter()?.1.seen.len())
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn split(path: &Path) -> io::Result<(&Path, String)> {

@@ -10,12 +10,13 @@ use std::fmt;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use age::secrecy::ExposeSecret as _;
 use age::stream::StreamWriter;
 use age::{DecryptError, Decryptor, Encryptor, IdentityFile, NoCallbacks};
+use kontiki_sync::Mutex;
 
 use super::error::{DestinationError, InvalidSetting};
 use super::interface::{Destination, Listing, PART};
@@ -248,7 +249,7 @@ impl Destination for Encrypted {
         if self.keys.is_none() && !self.is_mixed.load(Relaxed) {
             return Ok(listed);
         }
-        let lengths = || self.lengths.lock().unwrap_or_else(PoisonError::into_inner);
+        let lengths = || self.lengths.lock();
         let key = (path.to_owned(), listed);
         if let Some(length) = lengths().get(&key) {
             return Ok(*length);

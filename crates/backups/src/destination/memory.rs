@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use kontiki_sync::{Mutex, MutexGuard};
 
 use super::error::DestinationError;
 use super::interface::{Destination, Listing};
@@ -17,7 +18,7 @@ pub struct Memory(Arc<Mutex<BTreeMap<String, Bytes>>>);
 impl Memory {
     /// The files by their paths.
     pub fn files(&self) -> MutexGuard<'_, BTreeMap<String, Bytes>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -205,7 +205,7 @@ impl Read for Chunks {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::RwLock;
+    use kontiki_sync::RwLock;
 
     use super::super::Memory;
     use super::*;
@@ -277,7 +277,7 @@ mod tests {
     fn operations_that_hang_fail_and_leave_few_threads_and_no_partial_file() {
         let inner = Arc::new(Stalling::default());
         let watched = Watchdog::new(inner.clone(), Arc::new(RealThreads::default()), Duration::from_millis(1));
-        let stall = inner.1.write().unwrap();
+        let stall = inner.1.write();
         let errors = [
             watched.write("large", &vec![7; 4 * CHUNK_BYTES as usize]).unwrap_err(),
             watched.list("").unwrap_err(),

@@ -4,11 +4,12 @@
 //! task that *captures* the state, takes no entries until that has run, and has the checkpoint ready when the engine asks again. The
 //! thread that writes checkpoints for all groups never waits for the commands of one.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_engine::{CheckpointJob, FIRST_STATE, MachineError, SnapshotSource};
 use kontiki_raft::{Index, LogPosition, SnapshotMeta};
+use kontiki_sync::Mutex;
 use kontiki_world::data_dir::give_name;
 
 use crate::adapter::common::Signal;
@@ -25,7 +26,6 @@ use crate::machine::Snapshot;
 use crate::states::disk_failure;
 use crate::states::head::Head;
 use crate::states::save::write_whole;
-use crate::waiting::lock;
 
 /// Time between two attempts at a checkpoint while the disk is full.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
@@ -108,15 +108,15 @@ impl<M: BatchMachine> Adapter<M> {
                 let unretained = Index(meta.position.index.0.saturating_sub(common.machines.limits.retained_entries));
                 let captured = state.checkpoint(meta)?;
                 state.prune_timeline(unretained);
-                *lock(&content) = Some(captured);
+                *content.lock() = Some(captured);
                 common.signal(replica.id, Signal::Wake);
                 Ok(state)
             });
         }
         let work = self.work();
-        let mut content = lock(&work.capture.as_ref()?.content);
+        let mut content = work.capture.as_ref()?.content.lock();
         // A checkpoint must not pass a split of which the engine does not know. Under the lock, none can come between.
-        let has_children = work.born.as_ref().is_some_and(|born| !lock(born).is_empty());
+        let has_children = work.born.as_ref().is_some_and(|born| !born.lock().is_empty());
         let ready = content.take_if(|_| !has_children)?;
         drop(content);
         work.capture = None;
@@ -212,7 +212,7 @@ impl<M: BatchMachine> Adapter<M> {
             };
             replica.note_applied(index, 0, Vec::new());
             let children = missing_children(common, group, state.children())?;
-            lock(&born).extend(children);
+            born.lock().extend(children);
             drop(born);
             common.signal(group, Signal::Wake);
             Ok(state)

@@ -2,11 +2,12 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use kontiki_engine::{ChangeOutcome, Configurations};
 use kontiki_raft::{Configuration, GroupId, NodeId};
+use kontiki_sync::Mutex;
 use kontiki_world::{Clock, Disk, Entropy};
 
 use crate::batch::{BatchMachine, Failure};
@@ -22,7 +23,7 @@ use crate::replicas::Replicas;
 use crate::states::States;
 use crate::timers::Timers;
 use crate::views::Views;
-use crate::waiting::{Waiting, lock};
+use crate::waiting::Waiting;
 use crate::workers::Workers;
 
 /// Opens the state machine of a group.
@@ -156,7 +157,7 @@ impl<M> Common<M> {
 
     /// Returns an equal configuration that other groups may use as well.
     pub fn share(&self, configuration: impl Into<Arc<Configuration>>) -> Arc<Configuration> {
-        lock(&self.configurations).share(&configuration.into())
+        self.configurations.lock().share(&configuration.into())
     }
 
     /// True if these members include the replica of a group here, and not another one with its ID.

@@ -3,11 +3,12 @@
 //! A node that has a group also has all groups that were split off from it. Where it has not executed the command, or was
 //! not a member then, the new replica is empty, and waits for a snapshot.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use kontiki_engine::{FIRST_STATE, NewGroup, NotCreated};
 use kontiki_raft::{Configuration, GroupId, Index, SnapshotMeta};
+use kontiki_sync::Mutex;
 
 use crate::adapter::Adapter;
 use crate::adapter::checkpoints::Capture;
@@ -19,7 +20,6 @@ use crate::panics::catch;
 use crate::replica::Replica;
 use crate::state::State;
 use crate::task_queue::TaskQueue;
-use crate::waiting::lock;
 
 /// The groups that tasks have made, and the engine has not taken yet. Each task that may add one has a clone.
 pub type Born<M> = Arc<Mutex<Vec<NewGroup<Adapter<M>>>>>;
@@ -109,7 +109,7 @@ impl<M: BatchMachine> Adapter<M> {
                     let is_member = common.is_member(replica.id, &members);
                     let mut new = child_of(common, replica.id, child, is_member.then_some((members, part)))?;
                     new.machine.set_creator(creator);
-                    lock(&born).push(new);
+                    born.lock().push(new);
                 }
             }
             drop(born);
@@ -127,7 +127,7 @@ impl<M: BatchMachine> Adapter<M> {
         let Some(work) = self.work.as_mut().filter(|work| work.born.is_some()) else { return Vec::new() };
         // The count comes first: after the last task has ended, nothing can be added.
         let is_last = work.born.as_ref().is_some_and(|born| Arc::strong_count(born) == 1);
-        let new = work.born.as_ref().map(|born| std::mem::take(&mut *lock(born))).unwrap_or_default();
+        let new = work.born.as_ref().map(|born| std::mem::take(&mut *born.lock())).unwrap_or_default();
         work.born.take_if(|_| is_last);
         // No checkpoint begins until a quorum has these groups, and entries must not wait for that.
         if !new.is_empty() && work.capture.take().is_some() {

@@ -2,11 +2,12 @@
 //! has to give the file its name. A durable state machine reads it only after that, because the old state must go first.
 
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use kontiki_engine::MachineError;
 use kontiki_raft::{GroupId, SnapshotMeta};
+use kontiki_sync::Mutex;
 use kontiki_world::{File, OpenMode, is_full};
 
 use crate::adapter::common::Common;
@@ -16,7 +17,6 @@ use crate::batch::BatchMachine;
 use crate::checked::{Problem, Reader};
 use crate::state::State;
 use crate::states::{Checkpoint, Unusable, disk_failure};
-use crate::waiting::lock;
 
 /// A snapshot that is being received.
 pub struct Receiving<M> {
@@ -63,7 +63,7 @@ impl<M: BatchMachine> Receiving<M> {
     /// is full or the snapshot cannot be used.
     pub fn take(&self, common: &Common<M>, group: GroupId, part: &Bytes, last: bool) -> Result<bool, MachineError> {
         let path = common.states.received_path(group);
-        let mut progress = lock(&self.progress);
+        let mut progress = self.progress.lock();
         match progress.write(common, &path, part, last) {
             Ok(()) if last => {}
             Ok(()) => return Ok(true),
@@ -108,7 +108,7 @@ impl<M: BatchMachine> Receiving<M> {
 
     /// The snapshot, once everything has arrived.
     pub fn take_ready(&self) -> Option<(Received<M>, Saved)> {
-        lock(&self.progress).ready.take()
+        self.progress.lock().ready.take()
     }
 }
 

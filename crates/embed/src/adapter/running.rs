@@ -13,7 +13,6 @@ use crate::panics::{Panic, catch};
 use crate::replica::Replica;
 use crate::state::{Results, State};
 use crate::task_queue::Task;
-use crate::waiting::lock;
 use crate::workers::Job;
 
 thread_local! {
@@ -47,14 +46,14 @@ pub fn submit_at_once<M: BatchMachine>(common: &Arc<Common<M>>, replica: &Arc<Re
 }
 
 fn push<M: BatchMachine>(common: &Arc<Common<M>>, replica: &Arc<Replica<M>>, task: Task<M>) -> Option<Job> {
-    let pushed = lock(&replica.task_queue).push(task);
+    let pushed = replica.task_queue.lock().push(task);
     pushed.ok()?.map(|state| job(Arc::clone(common), Arc::clone(replica), state))
 }
 
 /// Each task is a job of its own, so that a busy group cannot keep a thread from the others.
 fn job<M: BatchMachine>(shared: Arc<Common<M>>, replica: Arc<Replica<M>>, state: State<M>) -> Job {
     Box::new(move || {
-        let Some((task, has_room)) = lock(&replica.task_queue).pop() else { return };
+        let Some((task, has_room)) = replica.task_queue.lock().pop() else { return };
         if has_room {
             shared.signal(replica.id, Signal::Wake);
         }
@@ -81,7 +80,7 @@ fn run_and_continue<M: BatchMachine>(
     RUNNING.set(outer);
     match result {
         Ok(state) => {
-            let left = lock(&replica.task_queue).rest(state);
+            let left = replica.task_queue.lock().rest(state);
             if let Some(state) = left {
                 common.machines.workers.run(job(Arc::clone(common), replica, state));
             }

@@ -1,13 +1,13 @@
 //! A snapshot of a durable state machine on its way to another member. It is sent while it is written, and never stored here.
 
 use std::io;
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use kontiki_engine::{MachineError, SnapshotSource};
+use kontiki_sync::{Condvar, Mutex};
 
 use crate::checked::Sink;
-use crate::waiting::lock;
 
 /// The writer waits while so many bytes are not sent.
 const BYTES_MAX: usize = 4 << 20;
@@ -39,7 +39,7 @@ pub fn pipe(may_block: bool) -> (End, End) {
 
 impl Drop for End {
     fn drop(&mut self) {
-        lock(&self.pipe.buffer).is_closed = true;
+        self.pipe.buffer.lock().is_closed = true;
         self.pipe.taken.notify_one();
     }
 }
@@ -47,8 +47,7 @@ impl Drop for End {
 impl Sink for End {
     fn put(&mut self, bytes: &[u8], _offset: u64) -> io::Result<()> {
         let is_full = |buffer: &mut Buffer| self.may_block && !buffer.is_closed && buffer.bytes.len() >= BYTES_MAX;
-        let mut buffer =
-            self.pipe.taken.wait_while(lock(&self.pipe.buffer), is_full).unwrap_or_else(PoisonError::into_inner);
+        let mut buffer = self.pipe.taken.wait_while(self.pipe.buffer.lock(), is_full);
         if buffer.is_closed {
             return Err(io::Error::new(io::ErrorKind::BrokenPipe, "the snapshot transfer was aborted"));
         }
@@ -63,12 +62,12 @@ impl Sink for End {
 
 impl SnapshotSource for End {
     fn is_ready(&self, bytes_max: usize) -> bool {
-        let buffer = lock(&self.pipe.buffer);
+        let buffer = self.pipe.buffer.lock();
         buffer.is_closed || buffer.bytes.len() >= bytes_max.min(BYTES_MAX)
     }
 
     fn next_rows(&mut self, bytes_max: usize) -> Result<Option<Bytes>, MachineError> {
-        let mut buffer = lock(&self.pipe.buffer);
+        let mut buffer = self.pipe.buffer.lock();
         let length = bytes_max.min(buffer.bytes.len());
         self.pipe.taken.notify_one();
         Ok((length > 0).then(|| buffer.bytes.split_to(length).freeze()))

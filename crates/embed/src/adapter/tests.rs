@@ -54,7 +54,7 @@ fn open_group(common: &Arc<Common<Log>>, group: GroupId) -> Adapter<Log> {
 
 impl Adapter<Log> {
     fn machine(&self) -> Log {
-        Log(lock(&self.replica.task_queue).state().unwrap().machine.0.clone())
+        Log(self.replica.task_queue.lock().state().unwrap().machine.0.clone())
     }
 }
 

@@ -19,7 +19,6 @@ use crate::machine::Snapshot;
 use crate::state::State;
 use crate::states::head::Head;
 use crate::states::save::write_whole;
-use crate::waiting::lock;
 
 impl<M: BatchMachine> Caller<M> {
     pub async fn export(&self, path: impl AsRef<Path>) -> Result<Index, CallError> {
@@ -76,7 +75,7 @@ impl<M> Export<M> {
         let snapshot = self.cancelled.snapshot(stopping.snapshot(snapshot));
         write_whole(Writer::create(self.disk(), partial)?, self.group, head, snapshot)?;
         // Under this lock, a cancelled export cannot replace the newer file that its retry has written.
-        let _renaming = lock(&self.common.renaming_export);
+        let _renaming = self.common.renaming_export.lock();
         self.cancelled.check()?;
         Ok(give_name(self.disk(), partial, &self.path)?)
     }

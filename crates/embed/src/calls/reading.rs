@@ -14,7 +14,6 @@ use crate::reads;
 use crate::replica::Replica;
 use crate::state::State;
 use crate::task_queue::Task;
-use crate::waiting::lock;
 
 impl<M: BatchMachine> Caller<M> {
     /// A linearizable read.
@@ -70,7 +69,7 @@ impl<M: BatchMachine> Caller<M> {
 
     fn readable_replica(&self) -> Result<&Arc<Replica<M>>, CallError> {
         let replica = self.awaitable_replica()?;
-        if lock(&replica.task_queue).has_too_many_reads() { Err(CallError::Overloaded) } else { Ok(replica) }
+        if replica.task_queue.lock().has_too_many_reads() { Err(CallError::Overloaded) } else { Ok(replica) }
     }
 
     /// The outer `None` means that time is up, and the inner one that the read was dropped.

@@ -4,10 +4,11 @@
 //! operations, so that a retry succeeds instead of reporting that the group exists already, or no longer exists.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use kontiki_engine::{Event, NewGroup};
 use kontiki_raft::{Configuration, GroupId, Incarnation, NodeId};
+use kontiki_sync::Mutex;
 
 use crate::adapter::Adapter;
 use crate::adapter::common::Common;
@@ -15,7 +16,6 @@ use crate::adapter::family::Reservation;
 use crate::batch::{BatchMachine, Failure};
 use crate::call_error::{CallError, Cause};
 use crate::context::NodeContext;
-use crate::waiting::lock;
 
 #[derive(Clone, PartialEq, Eq)]
 pub enum Operation {
@@ -39,7 +39,7 @@ struct InFlight<'a> {
 impl Drop for InFlight<'_> {
     fn drop(&mut self) {
         if let Some(operation) = self.operation.take() {
-            lock(&self.unanswered.0).insert(self.group, operation);
+            self.unanswered.0.lock().insert(self.group, operation);
         }
     }
 }
@@ -57,13 +57,13 @@ pub async fn run<M: BatchMachine>(
         let reason = format!("the members of a new group must include {member}, and cannot include NodeId(0)");
         return Err(CallError::InvalidArgument { reason });
     }
-    if lock(&unanswered.0).contains_key(&group) {
+    if unanswered.0.lock().contains_key(&group) {
         until_settled(context, group).await?;
         let has_taken_effect = match operation {
             Operation::Remove => replicas.was_removed(group),
             Operation::Create(_) | Operation::Join | Operation::Rejoin => replicas.get(group).is_some(),
         };
-        if lock(&unanswered.0).remove(&group).as_ref() == Some(&operation) && has_taken_effect {
+        if unanswered.0.lock().remove(&group).as_ref() == Some(&operation) && has_taken_effect {
             return Ok(());
         }
     }

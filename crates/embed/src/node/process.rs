@@ -5,10 +5,11 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, mpsc};
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use kontiki_engine::{Runtime, Timings};
+use kontiki_sync::Mutex;
 use kontiki_transport::Transport;
 use kontiki_world::{DirectoryLock, DirectoryWatch};
 use tokio::runtime::{Handle, RuntimeFlavor};
@@ -22,7 +23,6 @@ use crate::context::NodeContext;
 use crate::error::ShutdownTimeout;
 use crate::node::lifecycle::Unanswered;
 use crate::node::transition::Transition;
-use crate::waiting::lock;
 use crate::workers::is_worker;
 
 /// How often to look whether the last calls have ended.
@@ -107,7 +107,7 @@ impl<M: BatchMachine> Process<M> {
     }
 
     pub fn with_sockets<T>(&self, call: impl FnOnce(&mut Sockets) -> T) -> Option<T> {
-        lock(&self.running).as_mut()?.sockets.as_mut().map(call)
+        self.running.lock().as_mut()?.sockets.as_mut().map(call)
     }
 
     async fn hand_over(&self) {
@@ -122,7 +122,7 @@ impl<M: BatchMachine> Process<M> {
 
     /// Stops the node. The first call returns a channel that closes when everything is released.
     fn begin_release(&self) -> Option<mpsc::Receiver<()>> {
-        let running = lock(&self.running).take()?;
+        let running = self.running.lock().take()?;
         let transition = self.dir.as_deref().map(Transition::begin);
         self.context.stop();
         let runtime = self.runtime.clone();

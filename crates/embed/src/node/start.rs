@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 use std::net::{SocketAddr, TcpListener};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use kontiki_engine::{EngineError, Event, Holding, Runtime, Timings};
 use kontiki_raft::{GroupId, NodeId};
+use kontiki_sync::Mutex;
 use kontiki_tls::{Acceptor, Connector};
 use kontiki_transport::{
     Frame, Identity as PeerIdentity, Listener, Options as TransportOptions, Received, Tend, Transport,

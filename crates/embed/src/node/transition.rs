@@ -4,10 +4,9 @@
 //! start waits for that thread instead of reporting that another process has the directory.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Condvar, Mutex};
 use std::time::Duration;
 
-use crate::waiting::lock;
+use kontiki_sync::{Condvar, Mutex};
 
 /// After this time, a start reports the directory as locked.
 const WAIT_MAX: Duration = Duration::from_secs(30);
@@ -20,15 +19,14 @@ pub struct Transition(PathBuf);
 
 impl Transition {
     pub fn begin(dir: &Path) -> Transition {
-        lock(&DIRECTORIES).push(dir.to_owned());
+        DIRECTORIES.lock().push(dir.to_owned());
         Transition(dir.to_owned())
     }
 
     /// Blocks while the directory is listed, and then lists it.
     pub fn begin_after_others(dir: &Path) -> Transition {
         let is_listed = |listed: &mut Vec<PathBuf>| listed.iter().any(|other| other == dir);
-        let waited = ENDED.wait_timeout_while(lock(&DIRECTORIES), WAIT_MAX, is_listed);
-        let (mut listed, _) = waited.unwrap_or_else(std::sync::PoisonError::into_inner);
+        let (mut listed, _) = ENDED.wait_timeout_while(DIRECTORIES.lock(), WAIT_MAX, is_listed);
         listed.push(dir.to_owned());
         Transition(dir.to_owned())
     }
@@ -36,7 +34,7 @@ impl Transition {
 
 impl Drop for Transition {
     fn drop(&mut self) {
-        let mut listed = lock(&DIRECTORIES);
+        let mut listed = DIRECTORIES.lock();
         let position = listed.iter().position(|dir| *dir == self.0).expect("a transition is listed");
         listed.swap_remove(position);
         ENDED.notify_all();

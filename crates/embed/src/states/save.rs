@@ -4,11 +4,12 @@
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::path::Path;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use kontiki_engine::MachineError;
 use kontiki_raft::GroupId;
+use kontiki_sync::Mutex;
 use kontiki_world::data_dir::give_name;
 use kontiki_world::{Disk, is_full};
 
@@ -17,7 +18,6 @@ use crate::checked::{Writer, image};
 use crate::machine::Snapshot;
 use crate::states::head::Head;
 use crate::states::{BUCKETS, States, Unusable, bundle, disk_failure};
-use crate::waiting::lock;
 
 /// A checkpoint with more bytes has a file of its own.
 pub const SMALL_BYTES: usize = 8 << 10;
@@ -36,11 +36,11 @@ pub struct Request {
 
 impl Request {
     pub fn take_failure(&self) -> Option<Failure> {
-        lock(&self.failure).take()
+        self.failure.lock().take()
     }
 
     pub fn abandon(&self) {
-        *lock(&self.abandoned) = true;
+        *self.abandoned.lock() = true;
     }
 }
 
@@ -67,7 +67,7 @@ impl States {
     pub fn request(&self, group: GroupId, content: Option<(Head, Snapshot)>) -> Arc<Request> {
         let request = Arc::new(Request::default());
         let change = Change { group, content, request: Arc::clone(&request) };
-        lock(&self.queue.0).entry(group.0 % BUCKETS).or_default().push(change);
+        self.queue.0.lock().entry(group.0 % BUCKETS).or_default().push(change);
         request
     }
 
@@ -75,7 +75,7 @@ impl States {
     /// time may call this.
     pub fn complete(&self, group: GroupId, request: &Request) -> Result<Option<u64>, MachineError> {
         if request.done.get().is_none() {
-            let changes = lock(&self.queue.0).remove(&(group.0 % BUCKETS));
+            let changes = self.queue.0.lock().remove(&(group.0 % BUCKETS));
             self.carry_out(changes.unwrap_or_default())?;
         }
         let failed = || disk_failure(group, &self.dir, &io::Error::other("an earlier checkpoint failed"));
@@ -121,7 +121,7 @@ impl States {
         }
         // A group's own file goes only now that the bundle is durable, so a crash never leaves it without a checkpoint.
         for (group, image, request) in bundled {
-            let abandoned = lock(&request.abandoned);
+            let abandoned = request.abandoned.lock();
             if !*abandoned {
                 self.remove_file(group, &self.path(group))?;
             }
@@ -158,7 +158,7 @@ impl States {
         }
         // This concerns only one group, so the other checkpoints of the bucket are still written.
         if let Err(error) = written {
-            *lock(&request.failure) = Some(error);
+            *request.failure.lock() = Some(error);
             drop(self.disk.remove(&new));
             return Ok(Written::Nowhere);
         }
@@ -167,7 +167,7 @@ impl States {
             Ok(bytes) => bytes,
             Err(error) => return failed(error),
         };
-        let abandoned = lock(&request.abandoned);
+        let abandoned = request.abandoned.lock();
         let named = if *abandoned { self.disk.remove(&new) } else { give_name(&*self.disk, &new, &path) };
         named.map(|()| Written::File(bytes)).or_else(failed)
     }

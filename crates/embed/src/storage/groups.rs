@@ -1,11 +1,12 @@
 //! Opens the state of every group at startup, and adds the groups to the engine.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use kontiki_engine::{Engine, EngineError, FIRST_STATE, GroupStart};
 use kontiki_log::Recovered;
 use kontiki_raft::{Configuration, GroupId};
+use kontiki_sync::Mutex;
 
 use crate::adapter::Adapter;
 use crate::adapter::common::Common;
@@ -16,7 +17,6 @@ use crate::error::StartError;
 use crate::identity::Identity;
 use crate::import::Imports;
 use crate::states::{States, Stored};
-use crate::waiting::lock;
 
 /// How many state machines are opened at the same time. They mostly wait for the disk.
 const OPENING_THREADS: usize = 16;
@@ -134,13 +134,13 @@ fn open_states<M: BatchMachine>(
     let waiting = Mutex::new(groups.into_iter());
     common.machines.workers.in_parallel(with_files.min(OPENING_THREADS), &|| {
         while !stopping.is_raised() {
-            let Some((group, stored)) = lock(&waiting).next() else { return };
+            let Some((group, stored)) = waiting.lock().next() else { return };
             let found = common.find_state(group, stored);
-            lock(&done).push((group, found));
+            done.lock().push((group, found));
         }
     });
     stopping.check().map_err(|error| StartError::Storage(error.to_string()))?;
-    let mut openings = std::mem::take(&mut *lock(&done));
+    let mut openings = std::mem::take(&mut *done.lock());
     openings.sort_unstable_by_key(|(group, _)| *group);
     Ok(openings)
 }

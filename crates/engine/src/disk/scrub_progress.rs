@@ -1,8 +1,10 @@
 //! Lets other threads see whether the scrub advances, without waiting for the engine or for the disk.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
+
+use kontiki_sync::{Mutex, MutexGuard};
 
 /// How long after its planned start a part may end.
 const GRACE: Duration = Duration::from_secs(60);
@@ -83,6 +85,6 @@ impl ScrubMonitor {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

@@ -19,10 +19,11 @@
 //! longer.
 
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use kontiki_log::LogError;
+use kontiki_sync::{Condvar, Mutex, MutexGuard};
 use kontiki_world::Clock;
 
 use crate::disk::scrub_progress::{ScrubMonitor, ScrubProgress};
@@ -257,7 +258,7 @@ impl<S: StateMachine> Inbox<S> {
     /// Adds the engine. From now on it can be run.
     pub(crate) fn install(&self, driver: Driver<S>) {
         let next_tick = driver.engine.next_tick();
-        *self.driver.lock().unwrap_or_else(PoisonError::into_inner) = Some(driver);
+        *self.driver.lock() = Some(driver);
         let mut state = self.lock();
         state.remaining.next_tick = next_tick;
         state.installed = true;
@@ -282,7 +283,7 @@ impl<S: StateMachine> Inbox<S> {
         while !state.closed {
             if state.turning {
                 state.overdue = true;
-                state = self.wake.wait(state).unwrap_or_else(PoisonError::into_inner);
+                state = self.wake.wait(state);
                 continue;
             }
             let timeout = state.remaining.next_tick.saturating_sub(clock.now());
@@ -299,7 +300,7 @@ impl<S: StateMachine> Inbox<S> {
                 continue;
             }
             state.asleep = true;
-            state = self.wake.wait_timeout(state, timeout).unwrap_or_else(PoisonError::into_inner).0;
+            state = self.wake.wait_timeout(state, timeout).0;
             state.asleep = false;
             woken = true;
         }
@@ -394,11 +395,11 @@ impl<S: StateMachine> Inbox<S> {
     }
 
     fn lock(&self) -> MutexGuard<'_, State<S>> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     fn driver(&self) -> MutexGuard<'_, Option<Driver<S>>> {
-        self.driver.lock().unwrap_or_else(PoisonError::into_inner)
+        self.driver.lock()
     }
 }
 
@@ -410,7 +411,7 @@ impl<S: StateMachine> Drop for DriverGuard<'_, S> {
         let mut state = self.0.lock();
         while state.turning {
             state.overdue = true;
-            state = self.0.wake.wait(state).unwrap_or_else(PoisonError::into_inner);
+            state = self.0.wake.wait(state);
         }
         drop(state);
         let driver = self.0.driver().take();

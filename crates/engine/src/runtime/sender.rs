@@ -3,9 +3,10 @@
 
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
-use std::sync::{Arc, Mutex, PoisonError, mpsc};
+use std::sync::{Arc, mpsc};
 
 use kontiki_raft::NodeId;
+use kontiki_sync::Mutex;
 use kontiki_transport::Frame;
 
 /// Sending this many frames costs less than waking the thread.
@@ -23,7 +24,7 @@ struct Shared {
 
 impl Shared {
     fn send(&self, to: NodeId, frames: Vec<Frame>) {
-        self.send.lock().unwrap_or_else(PoisonError::into_inner)(to, frames);
+        self.send.lock()(to, frames);
     }
 }
 

@@ -1,10 +1,11 @@
 //! Gets the parts of a snapshot from their source, at once or ahead of time on another thread.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::Poll;
 
 use bytes::Bytes;
+use kontiki_sync::Mutex;
 
 use crate::error::MachineError;
 use crate::machine::SnapshotSource;
@@ -24,10 +25,6 @@ struct Ahead {
     has_end: bool,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Reader {
     pub fn new(source: Box<dyn SnapshotSource>) -> Reader {
         Reader { source: Arc::new(Mutex::new(source)), ahead: None }
@@ -40,23 +37,23 @@ impl Reader {
 
     /// True if the state machine itself has yet to produce the next part.
     pub fn awaits_machine(&self, settings: &Settings) -> bool {
-        self.ahead.is_none() && !lock(&self.source).is_ready(settings.snapshot_chunk_bytes)
+        self.ahead.is_none() && !self.source.lock().is_ready(settings.snapshot_chunk_bytes)
     }
 
     /// The next part, or `None` after the last one.
     pub fn next(&mut self, settings: &Settings) -> Result<Poll<Option<Bytes>>, MachineError> {
         let Some(ahead) = &self.ahead else {
-            let (mut source, bytes) = (lock(&self.source), settings.snapshot_chunk_bytes);
+            let (mut source, bytes) = (self.source.lock(), settings.snapshot_chunk_bytes);
             return if source.is_ready(bytes) { source.next_rows(bytes).map(Poll::Ready) } else { Ok(Poll::Pending) };
         };
-        let mut ahead = lock(ahead);
+        let mut ahead = ahead.lock();
         Ok(if ahead.parts.is_empty() && !ahead.has_end { Poll::Pending } else { Poll::Ready(ahead.parts.pop_front()) })
     }
 
     /// The job that reads up to a window of parts, if half of them are missing and no job is under way.
     pub fn job(&self, settings: &Settings) -> Option<PartJob> {
         let ahead = self.ahead.as_ref().filter(|_| Arc::strong_count(&self.source) == 1)?;
-        let present = Some(lock(ahead)).filter(|ahead| !ahead.has_end)?.parts.len() as u64;
+        let present = Some(ahead.lock()).filter(|ahead| !ahead.has_end)?.parts.len() as u64;
         let (window, bytes) = (settings.snapshot_window, settings.snapshot_chunk_bytes);
         if present > window / 2 {
             return None;
@@ -64,11 +61,11 @@ impl Reader {
         let (source, ahead) = (Arc::clone(&self.source), Arc::clone(ahead));
         Some(PartJob::alone(move || {
             for _ in present..window {
-                let Some(part) = lock(&source).next_rows(bytes)? else {
-                    lock(&ahead).has_end = true;
+                let Some(part) = source.lock().next_rows(bytes)? else {
+                    ahead.lock().has_end = true;
                     break;
                 };
-                lock(&ahead).parts.push_back(part);
+                ahead.lock().parts.push_back(part);
             }
             Ok(())
         }))

@@ -4,8 +4,10 @@
 
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::thread::JoinHandle;
+
+use kontiki_sync::{Condvar, Mutex, MutexGuard};
 
 use crate::workers::Job;
 
@@ -55,8 +57,7 @@ impl Pool {
         self.shared.has_jobs.notify_one();
 
         let own_panic = catch_unwind(AssertUnwindSafe(own)).err();
-        let finished = self.shared.finished.wait_while(self.shared.lock(), |state| state.unfinished > 0);
-        let other_panic = finished.unwrap_or_else(PoisonError::into_inner).panic.take();
+        let other_panic = self.shared.finished.wait_while(self.shared.lock(), |state| state.unfinished > 0).panic.take();
         if let Some(panic) = own_panic.or(other_panic) {
             resume_unwind(panic);
         }
@@ -102,8 +103,7 @@ impl Shared {
 
     /// Waits for a job, and wakes up to two threads for the remaining ones. `None` if the pool is closed.
     fn next_job(&self) -> Option<Job> {
-        let woken = self.has_jobs.wait_while(self.lock(), |state| state.jobs.is_empty() && !state.closed);
-        let mut state = woken.unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.has_jobs.wait_while(self.lock(), |state| state.jobs.is_empty() && !state.closed);
         let job = state.jobs.pop();
         let remaining = state.jobs.len();
         drop(state);
@@ -114,7 +114,7 @@ impl Shared {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

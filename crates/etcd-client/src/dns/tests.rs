@@ -2,8 +2,10 @@
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, UdpSocket};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
+
+use kontiki_sync::Mutex;
 
 use proptest::prelude::*;
 use simple_dns::rdata::{A, CNAME, RData, SRV};
@@ -44,7 +46,7 @@ impl NameServer {
             move |bytes: &[u8], way: Way| {
                 let question = Packet::parse(bytes).unwrap();
                 let prefix = if way == Way::Tcp { "tcp " } else { "" };
-                asked.lock().unwrap().push(format!("{prefix}{}", question.questions[0].qname));
+                asked.lock().push(format!("{prefix}{}", question.questions[0].qname));
                 reply(&question, way)
             }
         };
@@ -87,7 +89,7 @@ impl NameServer {
     }
 
     fn asked(&self) -> Vec<String> {
-        self.asked.lock().unwrap().clone()
+        self.asked.lock().clone()
     }
 }
 

@@ -1,10 +1,10 @@
 //! Sends spans to the collector in batches. Calls never wait for it. If the collector is slow or not available, spans
 //! are lost.
 
-use std::sync::Mutex;
 use std::time::Duration;
 
 use kontiki_cli::version;
+use kontiki_sync::Mutex;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
@@ -49,7 +49,7 @@ impl Delivery {
     /// Sends the remaining spans, but does not wait longer than `time_limit`.
     pub async fn end(&self, time_limit: Duration) {
         self.ending.send_replace(true);
-        let task = self.task.lock().unwrap_or_else(std::sync::PoisonError::into_inner).take();
+        let task = self.task.lock().take();
         if let Some(mut task) = task
             && timeout(time_limit, &mut task).await.is_err()
         {

@@ -8,13 +8,14 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use kontiki_backups::scheduler::Backoff;
 use kontiki_backups::time;
 use kontiki_store::tenants::{ChangeLogAge, Host, OpenTenant, State};
 use kontiki_store::{Store, WatchStream};
+use kontiki_sync::Mutex;
 
 use super::directories::{Directories, Selected, branch_name};
 use super::member::Member;
@@ -42,10 +43,6 @@ const PAUSE_MAX: Duration = Duration::from_secs(30);
 const KEEP_OPEN_MAX: Duration = Duration::from_secs(600);
 /// The pause between two attempts to catch up. It is long enough for an unused tenant to become dormant.
 const CATCH_UP_PAUSE: Duration = Duration::from_secs(3);
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// What the scheduler of a tenant's backups needs to know about its change log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -129,8 +126,8 @@ impl ChangeLogs {
 
     /// `None` while the tenant is dormant.
     fn with_status<T>(&self, id: u64, with: impl FnOnce(&mut Status) -> T) -> Option<T> {
-        let followed = lock(&self.open).get(&id).cloned()?;
-        let mut status = lock(&followed.status);
+        let followed = self.open.lock().get(&id).cloned()?;
+        let mut status = followed.status.lock();
         Some(with(&mut status))
     }
 
@@ -190,12 +187,12 @@ impl ChangeLogs {
             self.look_at_all(&host, interval, false);
         }
         self.look_at_all(&host, interval, true);
-        while lock(&self.queue).workers > 0 {
+        while self.queue.lock().workers > 0 {
             if self.member.process().sleep(ROUND / 5).is_err() {
                 break;
             }
         }
-        let open = std::mem::take(&mut *lock(&self.open));
+        let open = std::mem::take(&mut *self.open.lock());
         drop(open);
     }
 
@@ -209,7 +206,7 @@ impl ChangeLogs {
         let now = process.now();
         let status = Mutex::new(Status { settled, settled_at: now, restorable_at: now, ..Status::default() });
         let followed = Arc::new(Followed { tenant: tenant.clone(), log: Arc::clone(&log), status });
-        let former = lock(&self.open).insert(tenant.id, followed);
+        let former = self.open.lock().insert(tenant.id, followed);
         drop(former);
         Some(async move {
             // After a restart, the tenant applies old entries again, whose times are unknown.
@@ -235,10 +232,10 @@ impl ChangeLogs {
     }
 
     fn look_at_all(self: &Arc<ChangeLogs>, host: &Arc<Host>, interval: Duration, is_stopping: bool) {
-        let open: Vec<Arc<Followed>> = lock(&self.open).values().cloned().collect();
+        let open: Vec<Arc<Followed>> = self.open.lock().values().cloned().collect();
         for followed in open {
             let Some(store) = followed.tenant.store() else {
-                let mut open = lock(&self.open);
+                let mut open = self.open.lock();
                 // The tenant may have been opened again meanwhile.
                 if open.get(&followed.tenant.id).is_some_and(|now| Arc::ptr_eq(now, &followed)) {
                     open.remove(&followed.tenant.id);
@@ -262,7 +259,7 @@ impl ChangeLogs {
         let mark = Mark::of(&store, log).ok();
         let record = host.record(followed.tenant.id);
         let duty = record.as_ref().and_then(|_| BackupState::duty_in(&store, self.member.by_all()));
-        let chosen = lock(&log.chosen).as_ref().map(|chosen| (chosen.duty, chosen.repository.name, chosen.timeline));
+        let chosen = log.chosen.lock().as_ref().map(|chosen| (chosen.duty, chosen.repository.name, chosen.timeline));
         let id = followed.tenant.id;
         let is_current = |of, name| Some(of) == duty && name == branch_name(id, host.backup_tokens(id).branch);
         let writes_to =
@@ -280,7 +277,7 @@ impl ChangeLogs {
         }
         let is_filling = writes_to.is_some() && log.tail.is_filling();
 
-        let mut status = lock(&followed.status);
+        let mut status = followed.status.lock();
         let has_changes = may_write && mark.is_some() && mark != status.settled;
         status.activity = Activity { has_changed: status.activity.has_changed || has_changes, writes_to };
         let awaits_backup = is_serving && writes_to.is_some_and(|(_, timeline)| status.based != Some(timeline));
@@ -305,7 +302,7 @@ impl ChangeLogs {
     }
 
     fn enqueue(self: &Arc<ChangeLogs>, host: &Arc<Host>, followed: Arc<Followed>, interval: Duration) {
-        let mut queue = lock(&self.queue);
+        let mut queue = self.queue.lock();
         queue.waiting.push_back(followed);
         if queue.workers == WORKERS_MAX {
             return;
@@ -323,7 +320,7 @@ impl ChangeLogs {
             self.member.failed("cannot write the change logs of tenants; retrying", &error);
             // The next round queues these tenants again.
             while let Some(followed) = self.next_waiting() {
-                let mut status = lock(&followed.status);
+                let mut status = followed.status.lock();
                 status.is_queued = false;
                 status.backoff.fail(self.member.process().now(), PAUSE_MAX);
             }
@@ -332,7 +329,7 @@ impl ChangeLogs {
 
     /// The next tenant for a worker. `None` ends the worker.
     fn next_waiting(&self) -> Option<Arc<Followed>> {
-        let mut queue = lock(&self.queue);
+        let mut queue = self.queue.lock();
         let next = queue.waiting.pop_front();
         queue.workers -= usize::from(next.is_none());
         next
@@ -346,7 +343,7 @@ impl ChangeLogs {
         let directories = Directories { member: &*self.member, host, record: &record };
         let state = directories.state(&store, Some(&followed.log));
         let duty = state.duty();
-        let position = std::mem::take(&mut lock(&followed.status).position);
+        let position = std::mem::take(&mut followed.status.lock().position);
         let mut recorder = Recorder::at(&state, position);
         let outcome = duty.map_or(Ok(None), |duty| write(&directories, &state, followed, &mut recorder, duty));
         // After a leader change, the next leader takes over. The changes of a deleted tenant are missed by nobody.
@@ -354,7 +351,7 @@ impl ChangeLogs {
         let is_responsible = is_serving && state.duty() == duty && followed.tenant.store().is_some();
         let failure = outcome.as_ref().err().filter(|_| is_responsible);
 
-        let mut status = lock(&followed.status);
+        let mut status = followed.status.lock();
         status.position = recorder.into_position();
         status.is_queued = false;
         let had_failed = std::mem::replace(&mut status.has_failed, failure.is_some());
@@ -404,13 +401,13 @@ fn write(
     duty: Duty,
 ) -> Result<Option<Mark>, BackupError> {
     let mark = Mark::of(&state.store, &state.log)?;
-    let must_take_over = std::mem::take(&mut lock(&followed.status).must_take_over);
+    let must_take_over = std::mem::take(&mut followed.status.lock().must_take_over);
     // The directory changes with a new branch, and when the tenant is recovered under another name.
     let directory = directories.current().show();
     if must_take_over || state.current().is_none_or(|chosen| chosen.repository.show() != directory) {
         *state.chosen() = None;
         let based = take_over(directories, state, recorder, duty)?;
-        lock(&followed.status).based = based;
+        followed.status.lock().based = based;
     }
     Ok(recorder.flush(mark.revision)?.then_some(mark))
 }

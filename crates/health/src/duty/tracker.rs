@@ -1,8 +1,9 @@
 //! Carries the progress of a background task to whoever reports health.
 
 use std::fmt::Display;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+
+use kontiki_sync::{Mutex, MutexGuard};
 
 use super::Status;
 
@@ -48,7 +49,7 @@ impl Tracker {
     }
 
     fn lock(&self) -> MutexGuard<'_, Progress> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -5,7 +5,6 @@
 //! replace, refusals, leases and alarms.
 
 use bytes::Bytes;
-use kontiki_checksummed_file::lock::{read, write};
 
 use crate::apply::recorder::Recorder;
 use crate::apply::state::State;
@@ -34,11 +33,11 @@ impl State {
                 return Ok(());
             }
             Some(digest) => DigestBacklog::starting_at(digest),
-            None => std::mem::take(&mut write(&self.view.active).digest_backlog),
+            None => std::mem::take(&mut self.view.active.write().digest_backlog),
         };
         self.digest = None;
         let fed = self.feed(&mut backlog, command, outcome, recorder, DigestBacklog::push_deletions);
-        write(&self.view.active).digest_backlog = backlog;
+        self.view.active.write().digest_backlog = backlog;
         fed
     }
 
@@ -60,7 +59,7 @@ impl State {
         outcome.events[..recorder.shown].iter().for_each(|event| add_event(input, event, event.prev_kv.as_ref()));
         let mut tombstones = recorder.range_tombstones.iter().peekable();
         if !recorder.replaced.is_empty() {
-            let memtable = read(&self.view.active);
+            let memtable = self.view.active.read();
             let mut versions = memtable.since((outcome.revision, recorder.shown as u32));
             for replaced in &recorder.replaced {
                 let change = versions.next().expect("each of these changes has written one version");
@@ -82,9 +81,9 @@ impl State {
         if self.digest.is_some() || self.is_stand_in || self.view.frozen.is_some() {
             return;
         }
-        if read(&self.view.active).range_tombstones().is_empty() {
+        if self.view.active.read().range_tombstones().is_empty() {
             self.digest = Some(self.compute_digest().expect("only range tombstones make this read the file"));
-            write(&self.view.active).digest_backlog = DigestBacklog::default();
+            self.view.active.write().digest_backlog = DigestBacklog::default();
         }
     }
 
@@ -97,7 +96,7 @@ impl State {
         assert!(!self.is_stand_in, "the backlog has commands that a stand-in does not know of");
         let mut digest = Digest::of(self.view.base.mark().digest);
         for memtable in self.view.frozen.iter().chain([&self.view.active]) {
-            digest = read(memtable).digest_backlog.replay(digest, |digest, tombstone| {
+            digest = memtable.read().digest_backlog.replay(digest, |digest, tombstone| {
                 let mut keys = DeletedKeys::new(&self.view, tombstone, false);
                 while let Some(deleted) = keys.next()? {
                     digest.deletion(&key::user_key(deleted.prefix), tombstone.revision(), deleted.previous);

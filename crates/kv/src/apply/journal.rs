@@ -1,7 +1,7 @@
 //! The newest changes of users, roles and leases. They have no revisions, so neither the history nor a watch shows
 //! them. The journal is only in memory, is kept only after somebody has asked for it, and has no effect on the state.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use kontiki_sync::{Mutex, MutexGuard};
 
 use crate::request::{AuthCommand, Command, Outcome};
 
@@ -28,7 +28,7 @@ pub(crate) struct Journal(Mutex<Option<Vec<JournalEntry>>>);
 
 impl Journal {
     fn lock(&self) -> MutexGuard<'_, Option<Vec<JournalEntry>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(crate) fn begin(&self) {
@@ -45,7 +45,7 @@ impl Journal {
 
     /// Adds the entries of another journal. `None` means that the other journal has overflowed.
     pub(crate) fn extend(&mut self, later: Option<Vec<JournalEntry>>) {
-        let kept = self.0.get_mut().unwrap_or_else(PoisonError::into_inner);
+        let kept = self.0.get_mut();
         match (kept.as_mut(), later) {
             (Some(entries), Some(later)) if entries.len() + later.len() <= ENTRIES_MAX => entries.extend(later),
             _ => *kept = None,
@@ -54,7 +54,7 @@ impl Journal {
 
     /// Adds a command that was applied, if it belongs here.
     pub(crate) fn note(&mut self, index: u64, command: &Command, outcome: &Outcome) {
-        let kept = self.0.get_mut().unwrap_or_else(PoisonError::into_inner);
+        let kept = self.0.get_mut();
         let Some(entries) = kept.as_mut().filter(|_| outcome.result.is_ok()) else { return };
         let command = match command {
             // A token is valid only in the cluster that issued it.

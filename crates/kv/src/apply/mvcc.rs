@@ -3,7 +3,6 @@
 mod large_deletion;
 
 use bytes::Bytes;
-use kontiki_checksummed_file::lock::write;
 
 use crate::apply::recorder::Recorder;
 use crate::apply::state::State;
@@ -219,7 +218,7 @@ impl<'s> RevisionWriter<'s> {
     /// Writes a version, and moves the key from one lease to another. Zero means no lease.
     fn write(&mut self, key: &[u8], prefix: &[u8], version: StoredVersion, in_file: InFile, lease: (i64, i64)) {
         pause();
-        let mut memtable = write(&self.state.view.active);
+        let mut memtable = self.state.view.active.write();
         memtable.push(prefix, version, self.state.index, in_file);
         let (from, to) = lease;
         if from != to {

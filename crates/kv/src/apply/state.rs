@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kontiki_checksummed_file::lock::write;
 
 use crate::apply::auth::{Auth, SharedAuth};
 use crate::apply::journal::Journal;
@@ -168,7 +167,7 @@ impl State {
 
     /// Writes a row of a table without history.
     pub(crate) fn write_row(&mut self, table: Table, key: &[u8], value: Option<Bytes>) {
-        write(&self.view.active).put(table, key.into(), value);
+        self.view.active.write().put(table, key.into(), value);
     }
 }
 

@@ -1,11 +1,11 @@
 //! The lowest layer: a redb file that only checkpoints change, and a view of it pinned at one of them.
 
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use bytes::Bytes;
-use kontiki_checksummed_file::lock::lock;
 use kontiki_checksummed_file::{FORMAT, Handle, Sealed};
+use kontiki_sync::{Mutex, MutexGuard};
 use redb::{
     Database, ReadOnlyDatabase, ReadTransaction, ReadableDatabase, ReadableTable, StorageBackend, WriteTransaction,
 };
@@ -137,7 +137,7 @@ impl File {
 
     /// Where the next checkpoint continues to move pending heads to `keys`.
     pub(crate) fn settled(&self) -> MutexGuard<'_, Vec<u8>> {
-        lock(&self.settled)
+        self.settled.lock()
     }
 
     /// The blocks and their checksums, which are below redb.

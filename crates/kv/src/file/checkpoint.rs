@@ -7,7 +7,6 @@ mod memory;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kontiki_checksummed_file::lock::read;
 use redb::WriteTransaction;
 
 use crate::error::{KvError, storage};
@@ -75,7 +74,7 @@ impl Checkpoint {
     /// Finds large values in the log, so that they need not be copied. `part` returns the part of the log that has an
     /// entry, or none if the entry is not durable yet. It is called once for each part.
     pub fn find_in_log(&mut self, part: impl Fn(u64) -> Option<LogPart>) {
-        self.parts = Parts::of_layer(&read(&self.frozen), part);
+        self.parts = Parts::of_layer(&self.frozen.read(), part);
     }
 
     /// Writes the checkpoint and makes it durable.
@@ -107,7 +106,7 @@ impl Checkpoint {
             (mark.index, mark.term) = live.applied();
         }
         let file = self.base.file();
-        let frozen = read(&self.frozen);
+        let frozen = self.frozen.read();
         let in_log = InLog::find(&self.base, &frozen, &self.parts)?;
         let mut segments = SegmentChanges::default();
         let pace = Pace::new(&frozen, self.active, rest);

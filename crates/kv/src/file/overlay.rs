@@ -3,9 +3,8 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Mutex, MutexGuard};
 
-use kontiki_checksummed_file::lock::lock;
+use kontiki_sync::{Mutex, MutexGuard};
 use redb::StorageBackend;
 
 /// The size of the pieces in which changes are kept.
@@ -34,7 +33,7 @@ impl<B: StorageBackend> Overlay<B> {
     }
 
     fn written(&self) -> MutexGuard<'_, Written> {
-        lock(&self.written)
+        self.written.lock()
     }
 
     fn page(&self, written: &Written, page: u64) -> io::Result<Box<[u8]>> {

@@ -1,7 +1,5 @@
 //! The pace of a checkpoint: it is written as slowly as possible, so that other threads have the processors.
 
-use kontiki_checksummed_file::lock::read;
-
 use crate::memory::memtable::{Memtable, SharedMemtable};
 
 /// How many rows are written between two checks of the pace.
@@ -47,7 +45,7 @@ impl<'r> Pace<'r> {
     }
 
     fn is_ahead(&self) -> bool {
-        let come = read(&self.active).bytes();
+        let come = self.active.read().bytes();
         come as u128 * self.rows as u128 <= self.bytes_max as u128 * self.written as u128
     }
 }

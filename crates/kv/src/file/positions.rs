@@ -4,9 +4,7 @@
 //! Their positions take a few hundred times less memory than the values. A value is still compared with its checksum
 //! whenever it is read.
 
-use std::sync::RwLock;
-
-use kontiki_checksummed_file::lock::{read, write};
+use kontiki_sync::RwLock;
 
 use crate::rows::place::ChangePosition;
 use crate::rows::segment::LogPointer;
@@ -29,12 +27,12 @@ struct Entry {
 impl LogPositions {
     /// Where the value of the version at a place was found. Its segment may have been released since.
     pub(crate) fn get(&self, place: ChangePosition) -> Option<LogPointer> {
-        let entry = read(&self.0).get(slot(place)).copied().flatten()?;
+        let entry = self.0.read().get(slot(place)).copied().flatten()?;
         (entry.place == place).then_some(entry.value)
     }
 
     pub(crate) fn add(&self, place: ChangePosition, value: LogPointer) {
-        let mut slots = write(&self.0);
+        let mut slots = self.0.write();
         slots.resize(SLOTS, None);
         slots[slot(place)] = Some(Entry { place, value });
     }

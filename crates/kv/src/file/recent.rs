@@ -12,10 +12,9 @@
 use std::collections::HashMap;
 use std::fmt;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, MutexGuard};
 
 use bytes::Bytes;
-use kontiki_checksummed_file::lock::lock;
+use kontiki_sync::{Mutex, MutexGuard};
 
 use crate::rows::large_value::SMALL_BYTES_MAX;
 use crate::rows::place::ChangePosition;
@@ -54,7 +53,7 @@ impl fmt::Debug for RecentValues {
 impl RecentValues {
     fn part(&self, place: ChangePosition) -> MutexGuard<'_, Part> {
         let part = (place.0 as usize).wrapping_add(place.1 as usize) % PARTS;
-        lock(&self.parts[part])
+        self.parts[part].lock()
     }
 
     /// Sets the highest number of bytes from now on.
@@ -62,7 +61,7 @@ impl RecentValues {
         let part_bytes = bytes / PARTS;
         if self.part_bytes_max.swap(part_bytes, Ordering::Relaxed) > part_bytes {
             for part in &self.parts {
-                lock(part).make_room(part_bytes);
+                part.lock().make_room(part_bytes);
             }
         }
     }
@@ -133,7 +132,7 @@ mod tests {
     }
 
     fn held(recent: &RecentValues) -> usize {
-        recent.parts.iter().map(|part| part.lock().unwrap().bytes).sum()
+        recent.parts.iter().map(|part| part.lock().bytes).sum()
     }
 
     #[test]

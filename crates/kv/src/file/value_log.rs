@@ -6,11 +6,11 @@
 //! written.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::{fmt, io};
 
 use bytes::Bytes;
-use kontiki_checksummed_file::lock::lock;
+use kontiki_sync::{Mutex, MutexGuard};
 
 use crate::error::KvError;
 use crate::planted::{bug, planted};
@@ -99,7 +99,7 @@ impl KeptSegments {
     }
 
     fn uses(&self) -> MutexGuard<'_, BTreeMap<u64, Use>> {
-        lock(&self.0.uses)
+        self.0.uses.lock()
     }
 
     /// Marks kept segments as used.

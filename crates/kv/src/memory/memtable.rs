@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, HashMap, btree_map};
 use std::hint::black_box;
 use std::ops::{Bound, Range};
-use std::sync::{Arc, RwLock};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use kontiki_sync::RwLock;
 
 use crate::memory::digest_backlog::DigestBacklog;
 use crate::memory::range_tombstone::RangeTombstone;

@@ -4,7 +4,6 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use kontiki_checksummed_file::lock::read;
 
 use crate::error::KvError;
 use crate::memory::memtable::SharedMemtable;
@@ -95,7 +94,7 @@ impl<'v> Changes<'v> {
         if !self.page.is_empty() {
             return Ok(());
         }
-        let memtable = read(memtable);
+        let memtable = memtable.read();
         let tombstone = memtable.range_tombstones().iter().find(|range| range.first >= self.next).cloned();
         for version in memtable.since(self.next).take(PAGE_CHANGES) {
             if tombstone.as_ref().is_some_and(|range| range.first < version.stored.place) {

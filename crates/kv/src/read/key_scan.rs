@@ -3,8 +3,6 @@
 //! Each layer returns the newest version that it has of a key, at or below the revision. A newer layer has only newer
 //! versions, so the newest layer that has the key decides.
 
-use kontiki_checksummed_file::lock::read;
-
 use crate::error::KvError;
 use crate::file::base::Base;
 use crate::memory::memtable::Memtable;
@@ -142,8 +140,8 @@ impl KeyScan {
         let page = PageRequest { from, to: self.to.as_deref(), at: self.at, keys: self.page_keys, values: self.values };
         let base = &self.view.base;
         match (layer, &self.view.frozen) {
-            (0, _) => layer_page.fill_from_memory(&read(&self.view.active), base, &page)?,
-            (1, Some(frozen)) => layer_page.fill_from_memory(&read(frozen), base, &page)?,
+            (0, _) => layer_page.fill_from_memory(&self.view.active.read(), base, &page)?,
+            (1, Some(frozen)) => layer_page.fill_from_memory(&frozen.read(), base, &page)?,
             _ => layer_page.fill_from_base(base, &page, &self.tombstones)?,
         }
         self.page_keys = (self.page_keys * 2).min(PAGE_KEYS_MAX);

@@ -1,7 +1,6 @@
 //! All rows of a table in the order of keys, from all layers.
 
 use bytes::Bytes;
-use kontiki_checksummed_file::lock::read;
 
 use crate::error::KvError;
 use crate::pause::pause;
@@ -74,7 +73,7 @@ impl<'v> RowScan<'v> {
         let mut rows = Vec::new();
         match self.view.memtables().nth(layer) {
             Some(memtable) => {
-                let memtable = read(memtable);
+                let memtable = memtable.read();
                 let page = memtable.range(self.table, &from, to).take(PAGE_ROWS);
                 rows.extend(page.map(|(key, value)| (key.clone(), value.clone())));
             }
@@ -100,7 +99,7 @@ impl<'v> RowScan<'v> {
     fn skip_deleted_keys(&mut self, layer: usize) -> Result<(), KvError> {
         let Layer { rows, next } = &mut self.layers[layer];
         for newer in self.view.memtables().take(layer) {
-            for tombstone in read(newer).range_tombstones() {
+            for tombstone in newer.read().range_tombstones() {
                 // A malformed row stays, so that the caller reports it.
                 let is_deleted = |row_key: &[u8]| {
                     key::split_lease(Table::LeaseKeys, row_key)

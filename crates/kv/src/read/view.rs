@@ -9,7 +9,6 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kontiki_checksummed_file::lock::read;
 
 use crate::error::KvError;
 use crate::file::base::Base;
@@ -44,7 +43,7 @@ impl View {
     pub(crate) fn range_tombstones(&self, is_wanted: impl Fn(&RangeTombstone) -> bool) -> Vec<RangeTombstone> {
         let mut found = Vec::new();
         for memtable in self.memtables() {
-            found.extend(read(memtable).range_tombstones().iter().filter(|tombstone| is_wanted(tombstone)).cloned());
+            found.extend(memtable.read().range_tombstones().iter().filter(|tombstone| is_wanted(tombstone)).cloned());
         }
         found
     }
@@ -52,7 +51,7 @@ impl View {
     /// A row. This ignores range tombstones, so it must not be used for the table `lease_keys`.
     pub(crate) fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, KvError> {
         for memtable in self.memtables() {
-            if let Some(row) = read(memtable).get(table, key) {
+            if let Some(row) = memtable.read().get(table, key) {
                 return Ok(row.clone());
             }
         }
@@ -68,7 +67,7 @@ impl View {
         values: bool,
     ) -> Result<Option<Version>, KvError> {
         for memtable in self.memtables() {
-            match read(memtable).lookup(prefix, place) {
+            match memtable.read().lookup(prefix, place) {
                 Lookup::Version(version) => return versions::open(&self.base, version, values).map(Some),
                 Lookup::InDeletedRange => return Ok(None),
                 Lookup::Unknown => {}
@@ -83,7 +82,7 @@ impl View {
     /// The newest version of a key, if the key exists; and what the state file has of it.
     pub(crate) fn newest(&self, prefix: &[u8], values: bool) -> Result<(Option<Version>, InFile), KvError> {
         for memtable in self.memtables() {
-            match read(memtable).lookup(prefix, (i64::MAX, u32::MAX)) {
+            match memtable.read().lookup(prefix, (i64::MAX, u32::MAX)) {
                 Lookup::Version(version) => {
                     let version = versions::open(&self.base, version, values)?;
                     return Ok(((!version.tombstone).then_some(version), InFile::Unknown));
@@ -101,7 +100,7 @@ impl View {
     /// The version at exactly this place, unless it was removed after a compaction.
     pub(crate) fn written_at(&self, place: ChangePosition) -> Result<Option<Version>, KvError> {
         for memtable in self.memtables() {
-            let memtable = read(memtable);
+            let memtable = memtable.read();
             if let Some(version) = memtable.written_at(place) {
                 return versions::open(&self.base, version, true).map(Some);
             }

@@ -1,7 +1,5 @@
 //! Commands need a limited amount of memory, however much they change, and this does not affect what they do.
 
-use kontiki_checksummed_file::lock::write;
-
 use super::*;
 use crate::apply::auth::Proposer;
 use crate::apply::recorder::Recorder;
@@ -117,7 +115,7 @@ fn a_large_deletion_needs_little_memory_and_has_the_same_digest() {
         let events = machine.kv.reader().events(outcome.revision, 1, 1).unwrap().events;
         assert!(events.iter().all(|event| event.prev_kv.is_some()), "history shows all of it");
         let reader = machine.kv.reader();
-        let mut state = write(&reader.state);
+        let mut state = reader.state.write();
         let applied = state.digest.replace(Digest::of(digest));
         let mut all_shown = Recorder::new(true);
         all_shown.shown = events.len();

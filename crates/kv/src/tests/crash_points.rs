@@ -26,7 +26,7 @@ impl Recorder {
     }
 
     fn note(&self, request: Request) {
-        self.requests.lock().unwrap().push(request);
+        self.requests.lock().push(request);
     }
 }
 
@@ -194,7 +194,7 @@ pub(super) fn recorded(durable: Vec<u8>, changes: impl Fn(&mut Kv), before: Seen
         states.push((kv.applied(), kv.reader().hash().unwrap(), kv.digest().1));
     }
     drop(kv); // closing makes the file shorter
-    let requests = recorder.requests.lock().unwrap().clone();
+    let requests = recorder.requests.lock().clone();
     let length = |request: &Request| if let Request::SetLen(len) = request { Some(*len) } else { None };
     let shortened = !requests.iter().filter_map(length).is_sorted();
     copies_agree_whenever_blocks_are_written(durable.clone(), &requests);
@@ -257,7 +257,7 @@ fn torn(piece: Piece) -> Vec<Piece> {
 fn interrupted_opening(found: &[u8], salt: u64) -> BTreeSet<Vec<u8>> {
     let recorder = Recorder::over(Disk::of(found.to_vec()));
     drop(Kv::open(recorder.clone(), Options { salt, ..Options::default() }).unwrap());
-    let requests = recorder.requests.lock().unwrap().clone();
+    let requests = recorder.requests.lock().clone();
     let (mut durable, mut left) = (found.to_vec(), BTreeSet::new());
     if !requests.starts_with(&[Request::Sync, Request::SetLen(0)]) {
         return left;

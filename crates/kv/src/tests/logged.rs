@@ -250,10 +250,10 @@ fn a_part_of_the_log_is_requested_once() {
     (0..VALUES).for_each(|n| machine.put(&key(n), &large(n)));
     let (mut checkpoint, requested) = (machine.kv.begin_checkpoint(Bytes::new()).unwrap(), Mutex::new(Vec::new()));
     checkpoint.find_in_log(|index| {
-        requested.lock().unwrap().push(index);
+        requested.lock().push(index);
         Some(LogPart { last: index + 5, ..machine.disk.log.part(index)? })
     });
-    assert_eq!(requested.into_inner().unwrap(), [1, 7, 13]);
+    assert_eq!(requested.into_inner(), [1, 7, 13]);
 }
 
 #[test]

@@ -30,10 +30,11 @@ mod rules;
 mod shrinking;
 
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
+use kontiki_sync::{Mutex, MutexGuard};
 use redb::StorageBackend;
 
 use crate::*;
@@ -60,12 +61,12 @@ impl Disk {
 
     /// The bytes of the file.
     pub(crate) fn image(&self) -> Vec<u8> {
-        self.bytes.lock().unwrap().clone()
+        self.bytes.lock().clone()
     }
 
     /// Changes the bytes of the file, unnoticed by those who use it.
     pub(crate) fn edit(&self, change: impl FnOnce(&mut Vec<u8>)) {
-        change(&mut self.bytes.lock().unwrap());
+        change(&mut self.bytes.lock());
     }
 
     /// Makes every operation fail from now on.
@@ -82,7 +83,7 @@ impl Disk {
         if self.broken.load(Ordering::SeqCst) {
             return Err(io::Error::other("broken disk"));
         }
-        Ok(self.bytes.lock().unwrap())
+        Ok(self.bytes.lock())
     }
 }
 
@@ -137,13 +138,13 @@ impl TestLog {
 
     /// Appends an entry, as a member would do.
     pub(crate) fn append(&self, index: u64, entry: &[u8]) {
-        let mut written = self.0.lock().unwrap();
-        let full = |segment: &Segment| segment.lock().unwrap().len() as u64 > TestLog::SEGMENT_BYTES;
+        let mut written = self.0.lock();
+        let full = |segment: &Segment| segment.lock().len() as u64 > TestLog::SEGMENT_BYTES;
         if written.segments.last().is_none_or(full) {
             written.segments.push(Segment::default());
         }
         let segment = written.segments.len() as u64;
-        let mut bytes = written.segments.last().unwrap().lock().unwrap().clone();
+        let mut bytes = written.segments.last().unwrap().lock().clone();
         let offset = bytes.len() as u64;
         bytes.extend_from_slice(&index.to_le_bytes());
         bytes.extend_from_slice(entry);
@@ -154,18 +155,18 @@ impl TestLog {
             bytes: bytes.len() as u64 - offset,
             last: index,
         };
-        *written.segments.last().unwrap().lock().unwrap() = bytes;
+        *written.segments.last().unwrap().lock() = bytes;
         written.parts.insert(index, part);
     }
 
     pub(crate) fn part(&self, index: u64) -> Option<LogPart> {
-        self.0.lock().unwrap().parts.get(&index).copied()
+        self.0.lock().parts.get(&index).copied()
     }
 
     /// Kept segments can still be read. The log itself starts anew.
     fn after_crash(&self) -> TestLog {
-        let written = self.0.lock().unwrap();
-        let copied = |segment: &Segment| Segment::new(Mutex::new(segment.lock().unwrap().clone()));
+        let written = self.0.lock();
+        let copied = |segment: &Segment| Segment::new(Mutex::new(segment.lock().clone()));
         let synced: std::collections::BTreeMap<_, _> =
             written.synced.iter().map(|(number, segment)| (*number, copied(segment))).collect();
         let segments = written.segments.iter().map(copied).collect();
@@ -174,17 +175,17 @@ impl TestLog {
 
     /// Changes the bytes of a kept segment.
     pub(crate) fn edit(&self, segment: u64, change: impl FnOnce(&mut Vec<u8>)) {
-        change(&mut self.0.lock().unwrap().kept[&segment].lock().unwrap());
+        change(&mut self.0.lock().kept[&segment].lock());
     }
 }
 
 impl ValueLog for TestLog {
     fn kept(&self) -> io::Result<Vec<u64>> {
-        Ok(self.0.lock().unwrap().kept.keys().copied().collect())
+        Ok(self.0.lock().kept.keys().copied().collect())
     }
 
     fn keep(&self, segment: u64) -> io::Result<()> {
-        let mut written = self.0.lock().unwrap();
+        let mut written = self.0.lock();
         if written.kept.contains_key(&segment) {
             return Err(io::ErrorKind::AlreadyExists.into());
         }
@@ -194,21 +195,21 @@ impl ValueLog for TestLog {
     }
 
     fn sync(&self) -> io::Result<()> {
-        let mut written = self.0.lock().unwrap();
+        let mut written = self.0.lock();
         written.synced = written.kept.clone();
         Ok(())
     }
 
     fn read(&self, segment: u64, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        let written = self.0.lock().unwrap();
-        let bytes = written.kept.get(&segment).ok_or(io::ErrorKind::NotFound)?.lock().unwrap();
+        let written = self.0.lock();
+        let bytes = written.kept.get(&segment).ok_or(io::ErrorKind::NotFound)?.lock();
         let part = bytes.get(offset as usize..).and_then(|rest| rest.get(..out.len()));
         out.copy_from_slice(part.ok_or(io::ErrorKind::UnexpectedEof)?);
         Ok(())
     }
 
     fn release(&self, segment: u64) -> io::Result<()> {
-        let released = self.0.lock().unwrap().kept.remove(&segment);
+        let released = self.0.lock().kept.remove(&segment);
         released.map(drop).ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 }

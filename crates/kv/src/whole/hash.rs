@@ -2,8 +2,6 @@
 //! and the removal of old history do not change them. Each version has its own checksum, and these are added, so the
 //! order in which layers and tables are read does not matter.
 
-use kontiki_checksummed_file::lock::read;
-
 use crate::error::{Failure, KvError};
 use crate::memory::memtable::SharedMemtable;
 use crate::read::deleted_keys::DeletedKeys;
@@ -83,7 +81,7 @@ impl Sum {
     fn add_memory(&mut self, view: &View, memtable: &SharedMemtable) -> Result<(), KvError> {
         let mut next = (self.above + 1, 0);
         loop {
-            let memtable = read(memtable);
+            let memtable = memtable.read();
             let mut last = None;
             for version in memtable.since(next).take(PAGE_VERSIONS) {
                 let place = version.stored.place;

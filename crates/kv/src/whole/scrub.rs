@@ -5,10 +5,10 @@
 //! come from the disk. Between two portions it releases the checkpoint, so that its space can be reused.
 
 use std::ops::Bound;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, RwLock};
 
-use kontiki_checksummed_file::lock::read;
+use kontiki_sync::RwLock;
 use redb::ReadableDatabase;
 
 use crate::apply::state::State;
@@ -49,7 +49,7 @@ impl Scrub {
     /// If there is damage: the state must not be used any more. Also if the disk fails to read, which is not damage
     /// ([`KvError::is_damage`]): the replica stops, and reads the file again when it is restarted.
     pub fn next(&mut self, bytes_max: u64) -> Result<Scrubbed, KvError> {
-        let base = Arc::clone(&read(&self.state).view.base);
+        let base = Arc::clone(&self.state.read().view.base);
         let bytes = Arc::default();
         let result = self.walk(&base, bytes_max, &bytes);
         let mut scrubbed = result.map_err(|error| base.file().explain(error))?;

@@ -3,8 +3,8 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use kontiki_api::rpc::compare::{CompareTarget, TargetUnion};
@@ -12,6 +12,7 @@ use kontiki_api::rpc::kv_client::KvClient;
 use kontiki_api::rpc::{Compare, RangeRequest, RequestOp, TxnRequest, request_op::Request};
 use kontiki_lab_processes::raw_client::RawClient;
 use kontiki_lab_processes::tenants::{channel, origin, populate};
+use kontiki_sync::Mutex;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
@@ -35,7 +36,7 @@ struct Seen {
 
 impl Seen {
     fn take_write_times(&self) -> Vec<Duration> {
-        std::mem::take(&mut *self.write_times.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut *self.write_times.lock())
     }
 }
 
@@ -126,7 +127,7 @@ async fn write(url: String, tenant: String, offset: Duration, seen: Arc<Seen>) -
             Ok(response) => revisions[key] = response.into_inner().header.unwrap_or_default().revision,
             Err(status) => return io::Error::other(status),
         }
-        seen.write_times.lock().unwrap_or_else(PoisonError::into_inner).push(sent.elapsed());
+        seen.write_times.lock().push(sent.elapsed());
         key = (key + 1) % CONNECTIONS;
     }
 }

@@ -22,7 +22,7 @@ pub struct Load {
     operations: Arc<AtomicU64>,
     began: Instant,
     clients: Vec<JoinHandle<()>>,
-    last: std::sync::Mutex<(Instant, u64)>,
+    last: kontiki_sync::Mutex<(Instant, u64)>,
 }
 
 impl Load {
@@ -33,14 +33,14 @@ impl Load {
             .map(|number| tokio::spawn(client(number, endpoints.clone(), Arc::clone(&operations))))
             .collect();
         let began = Instant::now();
-        Load { operations, began, clients, last: std::sync::Mutex::new((began, 0)) }
+        Load { operations, began, clients, last: kontiki_sync::Mutex::new((began, 0)) }
     }
 
     /// Operations per second since the last call.
     pub fn rate(&self) -> u64 {
         let now = Instant::now();
         let total = self.operations.load(Ordering::Relaxed);
-        let mut last = self.last.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let mut last = self.last.lock();
         let seconds = (now - last.0).as_secs_f64();
         let rate = if seconds > 0.0 { (total - last.1) as f64 / seconds } else { 0.0 };
         *last = (now, total);

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::io::{IsTerminal, Write};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use kontiki_cli::output::print;
 use kontiki_sim::{
     Failure, GroupsProfile, Order, Summary, UnknownProfile, VariedSeeds, marks, mistakes, shards, tenants,
 };
+use kontiki_sync::Mutex;
 
 use super::worker::{self, Worker};
 use super::{MINUTES_DEFAULT, SimArgs, one, replay};
@@ -51,18 +51,18 @@ pub fn run(args: &SimArgs, order: &Order) -> Result<bool, String> {
                         if until.is_some_and(|until| Instant::now() >= until) {
                             break;
                         }
-                        let seed = seeds.lock().unwrap_or_else(PoisonError::into_inner).next();
+                        let seed = seeds.lock().next();
                         let Some(seed) = seed else { break };
                         let order = Order { seed, ..order.clone() };
                         let outcome = worker.run(&order);
-                        let mut summary = summary.lock().unwrap_or_else(PoisonError::into_inner);
+                        let mut summary = summary.lock();
                         match outcome {
                             Ok(report) => {
                                 summary.add(&report);
                                 report.failure.iter().for_each(|failure| tell(args, &order, failure));
                             }
                             Err(failure) if failure.property == worker::NO_PROCESS => {
-                                unusable.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(failure.what);
+                                unusable.lock().get_or_insert(failure.what);
                                 break;
                             }
                             Err(failure) => {
@@ -80,10 +80,10 @@ pub fn run(args: &SimArgs, order: &Order) -> Result<bool, String> {
         }
         done.store(true, Relaxed);
     });
-    if let Some(why) = unusable.into_inner().unwrap_or_else(PoisonError::into_inner) {
+    if let Some(why) = unusable.into_inner() {
         return Err(why);
     }
-    let summary = summary.into_inner().unwrap_or_else(PoisonError::into_inner);
+    let summary = summary.into_inner();
     conclude(args, order, &summary, begin.elapsed())
 }
 
@@ -125,7 +125,7 @@ fn progress(done: &AtomicBool, summary: &Mutex<Summary>, begin: Instant) {
             continue;
         }
         told = Instant::now();
-        let line = figures(&summary.lock().unwrap_or_else(PoisonError::into_inner), begin.elapsed());
+        let line = figures(&summary.lock(), begin.elapsed());
         eprint!("{}{line}{}", if terminal { "\r" } else { "" }, if terminal { "   " } else { "\n" });
         let _ = std::io::stderr().flush(); // an error means that nobody reads it
     }

@@ -2,10 +2,10 @@
 //! entries each, one after the other, while a batch may hold thousands.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, PoisonError};
 
 use kontiki_raft::planted::planted;
 use kontiki_raft::{GroupId, Index};
+use kontiki_sync::Mutex;
 
 use crate::bug;
 use crate::group::extent::Extent;
@@ -46,7 +46,7 @@ impl ReadAhead {
         first: Index,
         take: impl FnMut(&Entry) -> bool,
     ) -> Option<usize> {
-        let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut kept = self.0.lock();
         let at = kept.iter().position(|rest| rest.is_of(group, extent))?;
         let rest = &kept[at];
         let skip = first.0.checked_sub(rest.entries[0].index.0)? as usize;
@@ -59,7 +59,7 @@ impl ReadAhead {
 
     /// Keeps entries for later, and removes the oldest ones if there are too many.
     pub(crate) fn keep(&self, rest: Rest) {
-        let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut kept = self.0.lock();
         kept.retain(|other| !other.is_of(rest.group, rest.extent));
         kept.push_front(rest);
         while kept.iter().map(|rest| rest.bytes).sum::<usize>() > BYTES_MAX {
@@ -69,10 +69,7 @@ impl ReadAhead {
 
     /// Removes compacted entries.
     pub(crate) fn compacted(&mut self, group: GroupId, last: Index) {
-        self.0
-            .get_mut()
-            .unwrap_or_else(PoisonError::into_inner)
-            .retain(|rest| rest.group != group || rest.extent.last() > last);
+        self.0.get_mut().retain(|rest| rest.group != group || rest.extent.last() > last);
     }
 }
 

@@ -3,9 +3,9 @@
 //! reads only its own payloads, and not the whole batch.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Mutex, PoisonError};
 
 use kontiki_raft::GroupId;
+use kontiki_sync::Mutex;
 
 use crate::format::record::{Body, Record};
 
@@ -25,7 +25,7 @@ struct Directories {
 impl Recent {
     /// The records about a group's entries in a batch, if its directory is here.
     pub(crate) fn find(&self, sequence: u64, group: GroupId) -> Option<Vec<Record>> {
-        let kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let kept = self.0.lock();
         let all = kept.bodies.get(&sequence)?;
         let from = &all[all.partition_point(|body| body.group < group)..];
         Some(from.iter().take_while(|body| body.group == group).cloned().map(Record::Entries).collect())
@@ -33,7 +33,7 @@ impl Recent {
 
     /// Keeps the directory of a batch if it is long.
     pub(crate) fn keep(&self, sequence: u64, records: Vec<Record>) {
-        let kept = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let kept = &mut *self.0.lock();
         if records.len() < RECORDS_MIN || kept.bodies.contains_key(&sequence) {
             return;
         }

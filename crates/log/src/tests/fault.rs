@@ -4,9 +4,10 @@
 use std::io;
 use std::ops::Range;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
-use std::sync::{Arc, Mutex};
 
+use kontiki_sync::Mutex;
 use kontiki_world::{DirectoryLock, Disk, File, OpenMode, SimDisk};
 
 /// A file, and the range in it that cannot be read.
@@ -38,7 +39,7 @@ impl FragileDisk {
 
     /// From now on this range of a file cannot be read.
     pub(super) fn fail_reads(&self, name: &str, range: Range<u64>) {
-        self.unreadable.lock().unwrap().push((name.to_owned(), range));
+        self.unreadable.lock().push((name.to_owned(), range));
     }
 
     /// True if all changes so far were made.
@@ -48,7 +49,7 @@ impl FragileDisk {
 
     /// Everything can be read again.
     pub(super) fn heal(&self) {
-        self.unreadable.lock().unwrap().clear();
+        self.unreadable.lock().clear();
     }
 
     /// The power fails if it has not yet, and comes back.
@@ -115,7 +116,7 @@ struct FragileFile {
 impl FragileFile {
     fn check(&self, bytes: usize, offset: u64) -> io::Result<()> {
         let end = offset + bytes as u64;
-        let unreadable = self.disk.unreadable.lock().unwrap();
+        let unreadable = self.disk.unreadable.lock();
         let meets = |(name, range): &BadRange| *name == self.name && range.start < end && offset < range.end;
         if unreadable.iter().any(meets) { Err(io::Error::other("a bad sector")) } else { Ok(()) }
     }

@@ -5,9 +5,10 @@
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
+use kontiki_sync::{Mutex, MutexGuard};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::connection::frames::Frames;
@@ -90,7 +91,7 @@ impl<S> Gathered<S> {
 
     /// Both clones belong to one task, so this never blocks.
     fn held(&self) -> MutexGuard<'_, Held<S>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, PoisonError};
+
+use kontiki_sync::Mutex;
 
 use crate::settings::Limits;
 
@@ -40,7 +42,7 @@ impl OpenConnections {
             return Err(LimitReached::Total);
         }
         if let Some(address) = address {
-            let mut by_address = self.by_address.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut by_address = self.by_address.lock();
             let here = by_address.entry(address).or_default();
             if *here >= limits.connections_per_address_max {
                 return Err(LimitReached::Address);
@@ -56,7 +58,7 @@ impl Drop for ConnectionPermit {
     fn drop(&mut self) {
         self.open.total.fetch_sub(1, Relaxed);
         let Some(address) = self.address else { return };
-        let mut by_address = self.open.by_address.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut by_address = self.open.by_address.lock();
         if let Some(here) = by_address.get_mut(&address) {
             *here -= 1;
             if *here == 0 {

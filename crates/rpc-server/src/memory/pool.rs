@@ -2,12 +2,13 @@
 
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
-use std::sync::{Arc, MutexGuard, PoisonError};
 use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kontiki_sync::MutexGuard;
 use tokio::sync::{Mutex, Notify};
 use tokio::time::{Instant, timeout, timeout_at};
 use tonic::Status;
@@ -53,7 +54,7 @@ pub struct Pool {
     queues: [Mutex<Instant>; 3],
     /// The queue of [`Pool::until_open`].
     gate: Mutex<()>,
-    backlog: std::sync::Mutex<Backlog>,
+    backlog: kontiki_sync::Mutex<Backlog>,
 }
 
 /// How much of a pool a charge may use. A reservation never waits behind one of another priority.
@@ -207,7 +208,7 @@ impl Pool {
     }
 
     fn backlog(&self) -> MutexGuard<'_, Backlog> {
-        self.backlog.lock().unwrap_or_else(PoisonError::into_inner)
+        self.backlog.lock()
     }
 
     fn refuse(&self) -> Status {

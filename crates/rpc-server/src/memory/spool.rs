@@ -5,11 +5,12 @@
 //! the client feels the same backpressure.
 
 use std::future::poll_fn;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 
 use bytes::Bytes;
 use h2::RecvStream;
+use kontiki_sync::{Mutex, MutexGuard};
 use tokio::task::AbortHandle;
 use tonic::Status;
 
@@ -143,5 +144,5 @@ impl State {
 }
 
 fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
-    state.lock().unwrap_or_else(PoisonError::into_inner)
+    state.lock()
 }

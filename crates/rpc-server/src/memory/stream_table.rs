@@ -1,8 +1,9 @@
 //! Charges a connection for its largest number of concurrent streams. The HTTP/2 library keeps its records of streams
 //! and frames in tables that never shrink, and it also has records for requests that were refused.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use kontiki_sync::Mutex;
 use tonic::Status;
 
 use super::backlog::Eviction;
@@ -28,17 +29,14 @@ impl StreamTable {
     /// # Errors
     /// If that pool has no room.
     pub fn enter(self: &Arc<StreamTable>, pool: &Arc<Pool>) -> Result<Arc<StreamTable>, Status> {
-        self.charge
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .get_or_insert_with(|| pool.charge_with(Priority::Narrow));
+        self.charge.lock().get_or_insert_with(|| pool.charge_with(Priority::Narrow));
         self.grow(Arc::strong_count(self))?;
         Ok(Arc::clone(self))
     }
 
     /// Notes that the connection has this many streams.
     pub(crate) fn grow(&self, streams: usize) -> Result<(), Status> {
-        match &mut *self.charge.lock().unwrap_or_else(PoisonError::into_inner) {
+        match &mut *self.charge.lock() {
             Some(charge) => charge.try_raise(streams.saturating_sub(StreamTable::FREE_STREAMS) * STREAM_BYTES),
             None => Ok(()),
         }

@@ -1,8 +1,9 @@
 //! Figures of the last hour, so that a console can plot what happened before it was opened.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use kontiki_sync::Mutex;
 
 const KEPT: Duration = Duration::from_secs(3600);
 
@@ -16,14 +17,14 @@ impl Timeline {
 
     /// Adds a sample, which is JSON.
     pub fn push(&self, now: Instant, sample: String) {
-        let mut samples = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut samples = self.0.lock();
         samples.retain(|(at, _)| now.saturating_duration_since(*at) <= KEPT);
         samples.push_back((now, sample));
     }
 
     /// A list of `[age in seconds, sample]`. With ages, the clock of the reader does not matter.
     pub fn json(&self, now: Instant) -> String {
-        let samples = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let samples = self.0.lock();
         let entry = |(at, sample): &(Instant, String)| {
             format!("[{:.2},{sample}]", now.saturating_duration_since(*at).as_secs_f64())
         };

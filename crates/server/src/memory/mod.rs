@@ -14,11 +14,12 @@
 pub(crate) mod footprint;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use http::request::Parts;
 use kontiki_rpc_server::memory::{Charge, Eviction, Pool, PoolSizes, Priority, StreamTable, keep_with};
+use kontiki_sync::Mutex;
 use tonic::Status;
 
 use crate::share::Lane;
@@ -102,7 +103,7 @@ impl Budgets {
 
     /// The pools for requests and for responses.
     fn pools(&self, tenant: u64) -> (Arc<Pool>, Arc<Pool>) {
-        let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = self.entries.lock();
         if entries.by_tenant.len() >= entries.sweep_at {
             entries.by_tenant.retain(|_, entry| entry.requests.strong_count() + entry.responses.strong_count() > 0);
             entries.sweep_at = (2 * entries.by_tenant.len()).max(SWEEP_MIN);
@@ -175,7 +176,7 @@ mod tests {
         let unread = budgets.pools(0).1.overdraw(7);
         (1..1_000).for_each(|tenant| assert_eq!(budgets.pools(tenant).1.used(), 0));
         assert_eq!(budgets.pools(0).1.used(), 7);
-        assert!(budgets.entries.lock().unwrap().by_tenant.len() <= SWEEP_MIN);
+        assert!(budgets.entries.lock().by_tenant.len() <= SWEEP_MIN);
         drop(unread);
     }
 

@@ -1,6 +1,5 @@
 //! `/metrics` with etcd's names, so that its dashboards and alerts work.
 
-use std::sync::PoisonError;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -286,7 +285,7 @@ fn clients(text: &mut Text, metrics: &Metrics) {
         }
     };
     write("unknown", &metrics.clients_unknown);
-    for (version, counts) in &*metrics.clients.read().unwrap_or_else(PoisonError::into_inner) {
+    for (version, counts) in &*metrics.clients.read() {
         write(version, counts);
     }
 }

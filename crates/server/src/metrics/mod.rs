@@ -9,11 +9,12 @@ mod text;
 mod timed;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
 use kontiki_rpc_server::ConnectionCounters;
+use kontiki_sync::RwLock;
 use tonic::Code;
 
 pub(crate) use self::tenants::Listed;
@@ -123,11 +124,11 @@ impl Metrics {
             self.clients_unknown[kind].fetch_add(1, Relaxed);
             return;
         };
-        if let Some(counts) = self.clients.read().unwrap_or_else(PoisonError::into_inner).get(version) {
+        if let Some(counts) = self.clients.read().get(version) {
             counts[kind].fetch_add(1, Relaxed);
             return;
         }
-        let mut clients = self.clients.write().unwrap_or_else(PoisonError::into_inner);
+        let mut clients = self.clients.write();
         if clients.len() < CLIENT_VERSIONS_MAX {
             clients.entry(version.to_owned()).or_default()[kind].fetch_add(1, Relaxed);
         } else {

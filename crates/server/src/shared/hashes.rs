@@ -2,9 +2,9 @@
 //! the checksums that clients see.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, PoisonError};
 
 use kontiki_kv::{Failure, HashKv, OperationError};
+use kontiki_sync::Mutex;
 
 /// Number of checksums that are kept, as in etcd.
 const REMEMBERED: usize = 10;
@@ -17,7 +17,7 @@ impl Hashes {
     /// The checksum to report for a revision: the current one, or, if the revision was compacted, the one that was
     /// reported before.
     pub(crate) fn settle(&self, revision: i64, now: Result<HashKv, Failure>) -> Result<HashKv, Failure> {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.0.lock();
         let is_compacted = match &now {
             Ok(sum) => sum.compact_revision >= sum.hash_revision,
             Err(Failure::Operation(OperationError::Compacted)) => true,

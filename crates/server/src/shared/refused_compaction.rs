@@ -3,11 +3,11 @@
 //! API servers agree on who compacts by writing the key `compact_rev_key`, and compact only after that write. A full
 //! store rejects it, so the history that fills the store would stay forever.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use kontiki_kv::{RequestOp, TxnRequest};
 use kontiki_store::Store;
+use kontiki_sync::Mutex;
 
 const KEY: &[u8] = b"compact_rev_key";
 /// Several API servers can try at almost the same moment. Their watches and paginated lists still need this much history.
@@ -25,7 +25,7 @@ pub(crate) struct RefusedCompaction(Mutex<Option<(Instant, i64)>>);
 impl RefusedCompaction {
     /// Notes an attempt, and returns the revision of the previous one. An attempt that follows too soon is ignored.
     fn advance(&self, revision: i64) -> Option<i64> {
-        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.0.lock();
         if last.is_some_and(|(time, _)| time.elapsed() < HISTORY_MIN) {
             return None;
         }

@@ -3,8 +3,8 @@
 //! The threads that do the work only record what they achieve. The deadlines follow from the schedule, so they also pass
 //! when a thread hangs, has died, or has never succeeded.
 
+use std::sync::Weak;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use kontiki_backups::scheduler::Schedule;
@@ -12,6 +12,7 @@ use kontiki_backups::time::milliseconds;
 use kontiki_health::duty::Status;
 use kontiki_shards::Store;
 use kontiki_shards::backup::{Inventory, Period, Report, Subject};
+use kontiki_sync::{Mutex, MutexGuard};
 use kontiki_txn::Timestamp;
 
 use super::make::Plan;
@@ -100,7 +101,7 @@ pub struct Monitor(Mutex<State>);
 impl Monitor {
     /// Nothing may block while this is held.
     pub fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Notes what the threads cannot tell while they are blocked.

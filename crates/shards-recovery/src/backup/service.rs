@@ -2,8 +2,8 @@
 //! and records the changes. The files decide what is due, so a new leader continues where they end.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,6 +13,7 @@ use kontiki_backups::time::milliseconds;
 use kontiki_backups::{Host, Interrupted};
 use kontiki_shards::backup::{Order, Outcome, Subject};
 use kontiki_shards::{Client, DiscontinuityCause, Error, Store};
+use kontiki_sync::{Mutex, MutexGuard};
 use kontiki_txn::Timestamp;
 use tokio::sync::watch;
 
@@ -145,7 +146,7 @@ impl Service {
     }
 
     fn recording(&self) -> MutexGuard<'_, Option<Recording>> {
-        self.recording.lock().unwrap_or_else(PoisonError::into_inner)
+        self.recording.lock()
     }
 
     /// Counts and logs a failure, or notes that there is none any more.
@@ -207,7 +208,7 @@ impl Service {
         task: impl FnOnce(&Service, &Plan) -> Result<Outcome, BackupError> + Send + 'static,
     ) -> Result<Work, Interrupted> {
         let now = self.host().now();
-        let mut orders = self.orders.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut orders = self.orders.lock();
         if now >= orders.next_sweep {
             orders.begun.retain(|_, work| now < work.asked + OUTCOMES_KEPT || work.outcome.borrow().is_none());
             orders.next_sweep = now + OUTCOMES_KEPT;

@@ -1,9 +1,8 @@
 //! Shows the progress of a restore, a copy or a verification.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 use kontiki_cli::progress::Progress;
 use kontiki_shards_recovery::{Observer, Stage};
+use kontiki_sync::{Mutex, MutexGuard};
 
 /// The line of the present stage.
 #[derive(Default)]
@@ -11,7 +10,7 @@ pub struct ProgressLine(Mutex<Option<Progress>>);
 
 impl ProgressLine {
     fn line(&self) -> MutexGuard<'_, Option<Progress>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -2,7 +2,7 @@
 //! address that can never work. A store with data only checks that the list leads to its own cluster.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
@@ -11,6 +11,7 @@ use futures_util::stream::FuturesUnordered;
 use kontiki_cli::probe::{Spoken, look};
 use kontiki_cli::url::{Url, joined};
 use kontiki_shards::{Error, Node, Placement, Policy, Request, Response, Service, Standing, StoreId, Waiting};
+use kontiki_sync::Mutex;
 use kontiki_tikv::{Introduction, Remote};
 use kontiki_tls::{Connector, HandshakeError};
 use kontiki_transport::ask;
@@ -133,7 +134,7 @@ impl Contacts {
         while let Some(result) = asking.next().await {
             match result {
                 Ok((response, remote)) => {
-                    *self.cluster.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(remote));
+                    *self.cluster.lock() = Some(Arc::new(remote));
                     return Ok(response);
                 }
                 Err(Error::Unavailable(reason) | Error::Unknown(reason)) => reasons.push(reason),
@@ -163,7 +164,7 @@ impl kontiki_shards::Contacts for Contacts {
 impl Service for Contacts {
     fn call(&self, store: Option<StoreId>, request: Request) -> BoxFuture<'_, Result<Response, Error>> {
         Box::pin(async move {
-            let cluster = self.cluster.lock().unwrap_or_else(PoisonError::into_inner).clone();
+            let cluster = self.cluster.lock().clone();
             let result = match (request, cluster) {
                 (Request::Placement(Placement::Cluster), _) => self.find_cluster().await,
                 (request, Some(cluster)) => cluster.call(store, request).await,

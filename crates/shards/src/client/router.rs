@@ -1,11 +1,12 @@
 //! Takes a request to the store that can serve it, and repeats it where that is safe.
 
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use kontiki_sync::{Mutex, MutexGuard};
 use kontiki_txn::Timestamp;
 use kontiki_world::Clock;
 
@@ -248,7 +249,7 @@ impl Client {
     }
 
     pub(super) fn cache(&self) -> MutexGuard<'_, Cache> {
-        self.shared.cache.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.cache.lock()
     }
 
     /// The range of a key, from the cache or from placement.

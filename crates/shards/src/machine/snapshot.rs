@@ -3,17 +3,17 @@
 //! The last step of receiving writes the replica's new record beside the rows, durably. So installing a snapshot only
 //! changes memory, and never makes the engine wait for the file. After a crash the start installs it again.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use kontiki_engine::{MachineError, SnapshotSource};
 use kontiki_raft::{LogPosition, SnapshotMeta};
+use kontiki_sync::Mutex;
 use kontiki_txn::Fault;
 use serde::{Deserialize, Serialize};
 
 use crate::api::{Column, RangeId, Row};
 use crate::codec::{decode, encode, encode_after};
-use crate::lock::lock;
 use crate::record::{Bounds, Record, Usage};
 use crate::replica::Replica;
 use crate::shared::StoreContext;
@@ -142,7 +142,7 @@ impl Staging {
 
     /// Takes a part. False if it is damaged or not the next one, or if the disk is full.
     pub fn take(&self, bytes: &[u8]) -> Result<bool, Fault> {
-        let mut progress = lock(&self.progress);
+        let mut progress = self.progress.lock();
         let checked = bytes.split_first_chunk().filter(|(sum, rest)| u32::from_le_bytes(**sum) == crc32c::crc32c(rest));
         let part = checked.and_then(|(_, rest)| decode::<(u64, Part)>(rest, "a snapshot chunk").ok());
         let Some((_, part)) = part.filter(|(number, _)| *number == progress.parts) else { return Ok(false) };
@@ -173,7 +173,7 @@ impl Staging {
 
     /// Makes the snapshot durable. False if it is not whole, or if the disk is full.
     pub fn finish(&self) -> Result<bool, Fault> {
-        let mut progress = lock(&self.progress);
+        let mut progress = self.progress.lock();
         let Some(record) = progress.record.as_ref().filter(|_| progress.has_end && !progress.has_gap) else {
             return Ok(false);
         };
@@ -196,7 +196,7 @@ impl Staging {
 
     /// Replaces the former state, and returns the new record. `None` if the snapshot is not whole.
     pub fn install(&self, former: Option<&Record>) -> Option<Record> {
-        let progress = &mut *lock(&self.progress);
+        let progress = &mut *self.progress.lock();
         let record = progress.record.take_if(|_| progress.is_whole)?;
         replace(&mut self.shared.storage.writer(), self.replica.id, self.area, former, &record);
         progress.is_written = false;
@@ -206,7 +206,7 @@ impl Staging {
 
 impl Drop for Staging {
     fn drop(&mut self) {
-        if lock(&self.progress).is_written {
+        if self.progress.lock().is_written {
             abandon(&mut self.shared.storage.writer(), self.area);
         }
     }

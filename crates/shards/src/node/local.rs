@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use kontiki_sync::RwLock;
 use kontiki_world::RealClock;
 
 use super::error::{NodeError, io};
@@ -34,16 +35,16 @@ pub struct LocalService {
 impl LocalService {
     /// Adds a store, or replaces the one with its ID.
     pub fn insert(&self, store: Store) {
-        self.stores.write().unwrap_or_else(PoisonError::into_inner).insert(store.id(), store);
+        self.stores.write().insert(store.id(), store);
     }
 
     /// From now on, this store cannot be reached.
     pub fn remove(&self, store: StoreId) {
-        self.stores.write().unwrap_or_else(PoisonError::into_inner).remove(&store);
+        self.stores.write().remove(&store);
     }
 
     fn find(&self, store: Option<StoreId>) -> Result<Store, Error> {
-        let stores = self.stores.read().unwrap_or_else(PoisonError::into_inner);
+        let stores = self.stores.read();
         let found = match store {
             Some(store) => stores.get(&store),
             None => stores.values().nth(self.turn.fetch_add(1, Ordering::Relaxed) % stores.len().max(1)),

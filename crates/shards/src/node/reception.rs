@@ -3,17 +3,17 @@
 
 use std::io;
 use std::net::TcpListener;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Instant;
 
 use kontiki_raft::NodeId;
+use kontiki_sync::Mutex;
 use kontiki_transport::{Identity, Listener, Options, Screening, Stranger, Transport};
 
 use super::options::PeerTls;
 use crate::api::StoreId;
 use crate::foreign_stores::{MEMORY, printable};
 use crate::greeting::Greeting;
-use crate::lock::lock;
 
 /// A cluster looks for one of its stores at this address.
 #[derive(Clone, Debug)]
@@ -64,7 +64,7 @@ impl Screening for Latest {
             "store {} is no longer at this address: the store running here has an empty data directory",
             claim.store
         );
-        *lock(&self.0) = Some((claim, Instant::now()));
+        *self.0.lock() = Some((claim, Instant::now()));
         reason
     }
 }
@@ -88,6 +88,6 @@ impl Reception {
 
     /// The last call, unless it was long ago.
     pub fn claim(&self) -> Option<Claim> {
-        lock(&self.latest.0).clone().filter(|(_, at)| at.elapsed() < MEMORY).map(|(claim, _)| claim)
+        self.latest.0.lock().clone().filter(|(_, at)| at.elapsed() < MEMORY).map(|(claim, _)| claim)
     }
 }

@@ -6,10 +6,10 @@ pub mod load;
 pub mod lock_waits;
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use kontiki_raft::Incarnation;
+use kontiki_sync::{Mutex, MutexGuard};
 use kontiki_txn::Timestamp;
 use tokio::sync::{Notify, oneshot};
 
@@ -17,7 +17,6 @@ use self::latches::{Latches, Ticket};
 use self::load::Load;
 use self::lock_waits::LockWaits;
 use crate::api::{Error, RangeId, Resolved, Response, StoreId};
-use crate::lock::lock;
 use crate::question::Answer;
 use crate::record::Record;
 use crate::replica::commits::Commits;
@@ -115,8 +114,13 @@ impl Replica {
         Replica { id, incarnation, state, changed: Notify::new(), deletion_turn: tokio::sync::Mutex::default() }
     }
 
+    /// The state of a replica that is not shared yet. This takes no lock, so the storage may be locked.
+    pub fn state_mut(&mut self) -> &mut State {
+        self.state.get_mut()
+    }
+
     pub fn state(&self) -> MutexGuard<'_, State> {
-        lock(&self.state)
+        self.state.lock()
     }
 
     /// Ends all waiting, for good.

@@ -11,7 +11,6 @@ use futures_util::future::join_all;
 
 use crate::api::{Backup, Column, Error, RangeInfo, Response, Row};
 use crate::command::Command;
-use crate::lock::lock;
 use crate::raw_value::RawValue;
 use crate::serve::consensus::check_size;
 use crate::serve::core::{Captured, CapturedRange, Core};
@@ -37,7 +36,7 @@ impl Core {
             Backup::Capture(backup) => self.capture(backup)?,
             Backup::Confirm(backup) => return self.confirm(backup, deadline).await,
             Backup::Rows { backup, range, after } => {
-                let rows = lock(&self.backups).get_mut(&backup).and_then(|captured| {
+                let rows = self.backups.lock().get_mut(&backup).and_then(|captured| {
                     captured.used = self.now();
                     Some(captured.ranges.get(&range)?.rows.as_ref()?.1.clone())
                 });
@@ -45,7 +44,7 @@ impl Core {
                 return page.map(Response::Rows).map_err(|fault| self.fail(fault));
             }
             Backup::End(backup) => {
-                lock(&self.backups).remove(&backup);
+                self.backups.lock().remove(&backup);
                 self.review_backups();
             }
         }
@@ -54,7 +53,7 @@ impl Core {
 
     /// Forgets backups that are not used, and lets writes wait for just as long as the others need.
     pub fn review_backups(&self) {
-        let (mut backups, now) = (lock(&self.backups), self.now());
+        let (mut backups, now) = (self.backups.lock(), self.now());
         let has_lapsed = |captured: &Captured| captured.holds_until.is_some_and(|until| until <= now);
         backups.retain(|_, captured| now < captured.used + UNUSED_MAX && !has_lapsed(captured));
         let until = backups.values().filter_map(|captured| captured.holds_until).max().unwrap_or_default();
@@ -68,7 +67,7 @@ impl Core {
             Some((replica.id, CapturedRange { replica, term, rows: None, index: 0 }))
         });
         let captured = Captured { ranges: led.collect(), holds_until: Some(self.now() + HOLD_MAX), used: self.now() };
-        let mut backups = lock(&self.backups);
+        let mut backups = self.backups.lock();
         if backups.len() >= BACKUPS_MAX {
             return Err(Error::Busy);
         }
@@ -79,7 +78,7 @@ impl Core {
     }
 
     fn capture(&self, backup: u64) -> Result<(), Error> {
-        let mut backups = lock(&self.backups);
+        let mut backups = self.backups.lock();
         let captured = backups.get_mut(&backup).ok_or_else(unknown)?;
         let Some(until) = captured.holds_until else { return Ok(()) };
         for (id, range) in &mut captured.ranges {
@@ -97,7 +96,7 @@ impl Core {
 
     async fn confirm(&self, backup: u64, deadline: Duration) -> Result<Response, Error> {
         let mut ranges = Vec::new();
-        for range in lock(&self.backups).get(&backup).ok_or_else(unknown)?.ranges.values() {
+        for range in self.backups.lock().get(&backup).ok_or_else(unknown)?.ranges.values() {
             ranges.extend(
                 range.rows.as_ref().map(|(descriptor, _)| (range.replica.clone(), range.term, descriptor.clone())),
             );

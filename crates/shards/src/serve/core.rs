@@ -4,19 +4,19 @@ use std::collections::BTreeMap;
 use std::ops::{Deref, Range};
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use kontiki_engine::{Event, Inbox, Orders};
+use kontiki_sync::Mutex;
 use kontiki_txn::Fault;
 use kontiki_world::before;
 use tokio::sync::{Notify, oneshot};
 
 use crate::api::{Counters, Descriptor, Error, RangeId, StoreId, StoreLoad};
 use crate::jobs::Jobs;
-use crate::lock::lock;
 use crate::machine::{Machine, stop};
 use crate::pool::Pools;
 use crate::question::{Health, Heard};
@@ -261,7 +261,7 @@ impl Core {
 
     /// The last report of a store, with its age by now.
     pub fn heard_of(&self, store: StoreId) -> Option<Heard> {
-        let (at, all) = &*lock(&self.heard);
+        let (at, all) = &*self.heard.lock();
         let heard = all.iter().find(|heard| heard.store == store)?;
         Some(Heard { silent_ms: heard.silent_ms + self.now().saturating_sub(*at).as_millis() as u64, ..*heard })
     }
@@ -286,7 +286,7 @@ impl Core {
         if store == self.id() {
             return self.storage.is_full();
         }
-        lock(&self.healths).get(&store).is_some_and(|health| health.is_full)
+        self.healths.lock().get(&store).is_some_and(|health| health.is_full)
     }
 
     /// Refuses to add data to a range that has a replica on a full store.

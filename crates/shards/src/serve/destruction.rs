@@ -12,7 +12,6 @@ use crate::backup::HOLD_SERVICE;
 use crate::bug::{self, planted};
 use crate::client::{Client, TxnError, TxnOptions};
 use crate::command::Command;
-use crate::lock::lock;
 use crate::replica::Replica;
 use crate::serve::budget::Budgeted;
 use crate::serve::core::Core;
@@ -42,7 +41,7 @@ impl Drop for FeedsPaused<'_> {
 
 impl Core {
     pub(super) async fn destroy(&self, context: &RequestContext, span: &Span) -> Result<Response, Error> {
-        let client = lock(&self.own_client).upgrade();
+        let client = self.own_client.lock().upgrade();
         // Without free space the versions could not be written, and whoever deletes then needs the space at once.
         // The quota of a keyspace does not matter, because deletions pass it.
         let has_space = self.full_disk_warning().is_none() && self.check_stores(context).is_ok();

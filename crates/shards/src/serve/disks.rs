@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use crate::api::{Error, RangeId, StoreId, Warning};
 use crate::command::Command;
-use crate::lock::lock;
 use crate::question::{Answer, Health, Question, Ranges};
 use crate::record::Record;
 use crate::serve::budget::Budgeted;
@@ -20,7 +19,7 @@ const PRESSURE_MAX: u8 = 95;
 impl Core {
     /// Tells placement about this store's disk, and hears about the others'.
     pub async fn exchange_health(&self) {
-        let damaged = lock(&self.damaged).clone();
+        let damaged = self.damaged.lock().clone();
         let replicas = self.ranges().into_iter().chain([self.placement.clone()]);
         let empty = replicas.filter(|it| damaged.get(&it.id) == Some(&true) || it.state().record.is_none());
         let health = Health {
@@ -32,7 +31,7 @@ impl Core {
         };
         let answer = self.ask(&self.placement, &Question::Health(self.id(), health), self.deadline()).await;
         let healths = if let Some(Answer::Healths(healths)) = answer { healths } else { Vec::new() };
-        *lock(&self.healths) = healths.into_iter().collect();
+        *self.healths.lock() = healths.into_iter().collect();
     }
 
     pub fn full_disk_warning(&self) -> Option<Warning> {
@@ -43,7 +42,7 @@ impl Core {
     /// The other voters of a range that are up, and of which `has_flaw` does not say so.
     pub fn others_without(&self, record: &Record, has_flaw: impl Fn(&Health) -> bool) -> Vec<StoreId> {
         let mut others = record.other_voters(self.id());
-        others.retain(|store| self.is_up(*store) && !lock(&self.healths).get(store).is_some_and(&has_flaw));
+        others.retain(|store| self.is_up(*store) && !self.healths.lock().get(store).is_some_and(&has_flaw));
         others
     }
 
@@ -71,7 +70,7 @@ impl Core {
         let (range, record) = (context.replica.id, context.replica.state().record.clone());
         let damage = self.storage.damage();
         // Just after its start, a store knows of nobody who is up.
-        let is_early = lock(&self.heard).1.is_empty();
+        let is_early = self.heard.lock().1.is_empty();
         let has_copy = |record: &Record| {
             is_early && !record.other_voters(self.id()).is_empty() || !self.whole_copies(range, record).is_empty()
         };
@@ -86,7 +85,7 @@ impl Core {
         let own = self.storage.pressure();
         let is_pressed =
             |(store, health): (&StoreId, &Health)| (health.pressure > own).then_some((*store, health.pressure));
-        let pressed: Vec<(StoreId, u8)> = lock(&self.healths).iter().filter_map(is_pressed).collect();
+        let pressed: Vec<(StoreId, u8)> = self.healths.lock().iter().filter_map(is_pressed).collect();
         let is_member = |store: StoreId| {
             let members = context.replica.state().record.as_ref().map(|record| record.other_voters(self.id()));
             members.is_some_and(|members| members.contains(&store)) && self.is_up(store)
@@ -100,7 +99,7 @@ impl Core {
         let cost =
             Duration::from_secs_f64(bytes as f64 / SLOWED_BYTES_PER_SECOND as f64 * pressure / (100.0 - pressure));
         let turn = {
-            let mut next = lock(&self.next_write);
+            let mut next = self.next_write.lock();
             let turn = self.now().max(*next);
             // Half of the time is left for the write itself.
             if turn + self.settings.request_timeout / 2 > context.deadline {

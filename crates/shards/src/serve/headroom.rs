@@ -9,7 +9,6 @@ use std::collections::BTreeMap;
 use kontiki_txn::{Isolation, MutationKind, Prewrite, Read, Reply, Timestamp, View};
 
 use crate::api::{Error, Scope};
-use crate::lock::lock;
 use crate::serve::budget::Budgeted;
 use crate::serve::core::Core;
 use crate::serve::headroom_accounts::{Account, Effect, Fullness, Limit, TRICKLE_BYTES_MAX};
@@ -24,7 +23,7 @@ const REQUEST_OVERHEAD: u64 = 256;
 fn fullness(core: &Core, limit: Limit) -> Option<Fullness> {
     let store = match limit {
         Limit::Keyspace(id) => {
-            let (bytes, quota) = lock(&core.quotas).get(&id).copied()?;
+            let (bytes, quota) = core.quotas.lock().get(&id).copied()?;
             return Fullness::of_quota(bytes, quota);
         }
         Limit::Store(store) if core.is_up(store) => store,
@@ -34,7 +33,7 @@ fn fullness(core: &Core, limit: Limit) -> Option<Fullness> {
     if !core.has_full_disk(store) {
         return Fullness::of_quota(load.bytes, load.quota?);
     }
-    let space = lock(&core.healths).get(&store).and_then(|health| health.space);
+    let space = core.healths.lock().get(&store).and_then(|health| health.space);
     // Each change is written twice, several leaders write to the disk, and compaction needs the rest of its margin.
     let headroom = space.map_or(0, |(_, capacity)| margin_bytes(capacity) / 16);
     Some(Fullness { bytes: load.bytes, headroom, trickle: TRICKLE_BYTES_MAX })
@@ -42,10 +41,10 @@ fn fullness(core: &Core, limit: Limit) -> Option<Fullness> {
 
 /// Brings the accounts up to date, and closes those of limits that are no longer reached.
 pub(super) fn review(core: &Core) {
-    let limits: Vec<Limit> = lock(&core.headroom).0.keys().copied().collect();
+    let limits: Vec<Limit> = core.headroom.lock().0.keys().copied().collect();
     for limit in limits {
         let fullness = fullness(core, limit);
-        let accounts = &mut lock(&core.headroom).0;
+        let accounts = &mut core.headroom.lock().0;
         match (fullness, accounts.get_mut(&limit)) {
             (Some(fullness), Some(account)) => account.review(fullness.bytes, core.now()),
             _ => drop(accounts.remove(&limit)),
@@ -64,7 +63,7 @@ pub(super) fn admit(core: &Core, context: &RequestContext, prewrite: &Prewrite) 
     let effect = sizes.effect();
     let cost = sizes.written + REQUEST_OVERHEAD;
 
-    let accounts = &mut lock(&core.headroom).0;
+    let accounts = &mut core.headroom.lock().0;
     for (limit, fullness) in &reached {
         let account = accounts.entry(*limit).or_insert_with(|| Account::new(fullness.bytes, core.now()));
         if !account.allows(effect, cost, *fullness) {

@@ -9,7 +9,6 @@ use crate::api::{
     StoreState,
 };
 use crate::command::Update;
-use crate::lock::lock;
 use crate::serve::core::Core;
 
 pub(super) async fn change(core: &Core, id: u32, change: KeyspaceChange, issued: Timestamp) -> Result<(), Error> {
@@ -57,7 +56,7 @@ pub async fn check_releases(core: &Core) -> Result<(), Error> {
 async fn check_release(core: &Core, store: StoreId) -> Result<(), Error> {
     let key = Policy::keyspace_support_key(store);
     let was_confirmed = core.table().settings.contains_key(&key);
-    let client = lock(&core.own_client).upgrade();
+    let client = core.own_client.lock().upgrade();
     let client = client.ok_or_else(|| Error::Unavailable(format!("store {} is still starting", core.id())))?;
     let probe = client.call_extended(store, ExtendedRequest::SupportsKeyspaceChanges);
     match client.within(2 * core.settings.election_timeout(), probe).await {

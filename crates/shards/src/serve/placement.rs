@@ -8,7 +8,6 @@ use kontiki_txn::Timestamp;
 
 use crate::api::{ClusterStatus, Error, Placement, Plan, RangeId, RangeInfo, Response, Span, StoreInfo, StoreStatus};
 use crate::command::{Command, Update};
-use crate::lock::lock;
 use crate::placement::Table;
 use crate::question::{Answer, Question};
 use crate::serve::core::Core;
@@ -100,7 +99,7 @@ impl Core {
     /// IDs that nobody else gets.
     pub async fn new_ids(&self, count: u64, deadline: Duration) -> Result<Range<u64>, Error> {
         {
-            let mut free = lock(&self.ids);
+            let mut free = self.ids.lock();
             if free.end - free.start >= count {
                 free.start += count;
                 return Ok(free.start - count..free.start);
@@ -110,7 +109,7 @@ impl Core {
         let Response::Number(first) = self.update(Update::Allocate(reserved), deadline).await? else {
             unreachable!("placement answers with the first ID")
         };
-        *lock(&self.ids) = first + count..first + reserved;
+        *self.ids.lock() = first + count..first + reserved;
         Ok(first..first + count)
     }
 
@@ -167,7 +166,7 @@ impl Core {
                 state.record.as_ref().map(|record| record.descriptor(self.placement.id)).unwrap_or_default();
         }
         // A replica that does not vote remembers its last leader however long that has been silent.
-        let last_answer = lock(&self.heard).0.max(self.started);
+        let last_answer = self.heard.lock().0.max(self.started);
         if self.now() >= last_answer + self.silence_max() + 2 * self.settings.election_timeout() {
             placement.leader = None;
         }

@@ -1,7 +1,6 @@
 //! The quotas of keyspaces. Such a keyspace has ranges of its own, so every store finds its size in the table.
 
 use crate::api::{Error, Keyspace, Scope, Span};
-use crate::lock::lock;
 use crate::serve::core::Core;
 use crate::serve::headroom;
 
@@ -16,13 +15,13 @@ impl Core {
             (number, (Keyspace::bytes(number, spans.iter().flat_map(|span| table.ranges.within(span))), quota))
         };
         let fills = limited.map(fill).collect();
-        *lock(&self.quotas) = fills;
+        *self.quotas.lock() = fills;
         headroom::review(self);
     }
 
     /// The bytes and the quota of the keyspace to which a range belongs, if it has one.
     pub fn quota_of(&self, span: &Span) -> Option<(u64, u64)> {
-        let quotas = lock(&self.quotas);
+        let quotas = self.quotas.lock();
         quotas.first_key_value().and_then(|_| quotas.get(&Scope::keyspace_of_range(span)?)).copied()
     }
 

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use crate::api::{Error, StoreId, Warning};
 use crate::clocks::Time;
 use crate::incarnations::{self, Mark};
-use crate::lock::lock;
 use crate::serve::core::Core;
 use crate::serve::routing::RequestContext;
 
@@ -24,7 +23,7 @@ impl Core {
     /// The time from which a value that is written now lives.
     pub async fn start_of_lives_ms(&self, context: &RequestContext) -> Result<u64, Error> {
         let time = self.known_time(context).await?;
-        Ok(lock(&self.clocks).start_of_lives_ms(time, self.clock.time_of_day_ms()))
+        Ok(self.clocks.lock().start_of_lives_ms(time, self.clock.time_of_day_ms()))
     }
 
     /// The second by which the raw values of a range are read. `expires` is [`Usage::expires`](crate::record::Usage): a range in
@@ -39,23 +38,23 @@ impl Core {
     /// The second up to which this store may delete values that have expired. `None` unless the stores confirm its clock.
     pub fn second_of_expiry(&self) -> Option<u64> {
         let agreed = self.time()?.agreed()?;
-        lock(&self.clocks).may_delete(self.id(), self.now()).then_some(agreed / 1_000)
+        self.clocks.lock().may_delete(self.id(), self.now()).then_some(agreed / 1_000)
     }
 
     pub fn has_wrong_clock(&self, store: StoreId) -> bool {
-        lock(&self.clocks).wrong.contains_key(&store)
+        self.clocks.lock().wrong.contains_key(&store)
     }
 
     pub fn clock_warnings(&self) -> Vec<Warning> {
         let by_ms = self.time().map(|time| time.latest_ms - time.earliest_ms).filter(|by_ms| *by_ms > 0);
-        let wrong = lock(&self.clocks).wrong.clone();
+        let wrong = self.clocks.lock().wrong.clone();
         let wrong = wrong.into_iter().map(|(store, ahead_ms)| Warning::WrongClock { store, ahead_ms });
         wrong.chain(by_ms.map(|by_ms| Warning::ClocksDisagree { by_ms })).collect()
     }
 
     /// Looks at what another store has seen of this one. If the data directory is outdated, the store ends, and this is false.
     pub fn check_past(&self, marks: &[(StoreId, Mark)]) -> bool {
-        let mut incarnations = lock(&self.incarnations);
+        let mut incarnations = self.incarnations.lock();
         let seen = marks.iter().find(|(store, _)| *store == self.id());
         let is_disproved = seen.is_some_and(|(_, mark)| incarnations.is_disproved_by(*mark, &self.storage));
         let is_current = !incarnations.is_outdated();

@@ -1,11 +1,10 @@
 //! Writes a frozen memtable to the tree, on several threads if it is large.
 
-use std::sync::Mutex;
 use std::thread;
 
 use kontiki_lsm::{Error, FlushPart};
+use kontiki_sync::Mutex;
 
-use crate::lock::lock;
 use crate::storage::memtable::Memtable;
 
 /// Writes the rows of all parts, on at most this many threads including the caller's.
@@ -13,7 +12,7 @@ pub fn write_parts(rows: &Memtable, parts: &mut [FlushPart], threads: usize) -> 
     let threads = threads.min(parts.len());
     let queue = Mutex::new(parts.iter_mut());
     let work = || loop {
-        let Some(part) = lock(&queue).next() else { return Ok(()) };
+        let Some(part) = queue.lock().next() else { return Ok(()) };
         let (start, end) = part.bounds();
         rows.for_each_newest(&start, end.as_deref(), |key, value| part.add(key, value))?;
         part.close()?;

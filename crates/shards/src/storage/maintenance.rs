@@ -5,7 +5,6 @@ use std::sync::atomic::Ordering::Relaxed;
 use kontiki_lsm::{Compaction, Damage, Effort};
 use kontiki_txn::Fault;
 
-use crate::lock::lock;
 use crate::storage::Storage;
 use crate::storage::room::Demand;
 
@@ -30,7 +29,7 @@ impl Storage {
     /// Looks at the disk, and begins a compaction if one is due. Pass it to [`Storage::merge`].
     pub fn maintain(&self, conditions: Conditions) -> Result<Option<Compaction>, Fault> {
         self.writer().layers.active.tidy(self.books());
-        let mut tree = lock(&self.tree);
+        let mut tree = self.tree.lock();
         if conditions.is_log_full {
             self.room.give_up_reserve();
         } else {
@@ -71,7 +70,7 @@ impl Storage {
 
     /// Ends a compaction. False if there is no space.
     pub fn install(&self, mut compaction: Compaction) -> Result<bool, Fault> {
-        let mut tree = lock(&self.tree);
+        let mut tree = self.tree.lock();
         let before = tree.written().1;
         let is_done = self.attempt(|| tree.install(&mut compaction))?.is_some();
         self.is_compaction_stuck.store(!is_done, Relaxed);
@@ -87,7 +86,7 @@ impl Storage {
     /// Why checkpoints or compaction cannot write their tables at present.
     pub fn write_failure(&self) -> Option<String> {
         let is_stuck = self.is_stuck() || self.is_compaction_stuck.load(Relaxed);
-        if is_stuck { lock(&self.postponed_by).clone() } else { None }
+        if is_stuck { self.postponed_by.lock().clone() } else { None }
     }
 
     pub(super) fn review_room(&self) {
@@ -103,12 +102,12 @@ impl Storage {
 
     /// Reads about so many bytes of the tables again.
     pub fn scrub(&self, bytes: u64) {
-        lock(&self.tree).scrub(bytes);
+        self.tree.lock().scrub(bytes);
     }
 
     /// Has the files that somebody has deleted written again.
     pub fn rescue_deleted(&self) {
-        if let [first, others @ ..] = &lock(&self.tree).find_deleted()[..] {
+        if let [first, others @ ..] = &self.tree.lock().find_deleted()[..] {
             tracing::error!(
                 file = %first.display(),
                 others = others.len(),

@@ -4,12 +4,11 @@
 //! leaves is locked exclusively only to split one.
 
 use std::collections::VecDeque;
-use std::sync::RwLock;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use bytes::Bytes;
+use kontiki_sync::RwLock;
 
-use crate::lock::{lock_exclusive, lock_shared};
 use crate::storage::readers::{Readers, Sequence};
 use crate::storage::sorted::SortedMap;
 
@@ -113,7 +112,7 @@ impl Leaves {
     /// Splits the leaf that has a key at that key, unless another writer has been faster.
     fn split_at(&mut self, border: Bytes) {
         let place = self.place_of(&border);
-        let mut leaf = lock_exclusive(&self.leaves[place]);
+        let mut leaf = self.leaves[place].write();
         if leaf.rows.len() <= LEAF_ROWS_MAX {
             return;
         }
@@ -128,7 +127,7 @@ impl Leaves {
     /// Removes the empty leaves, which locks leave behind, so that scans need not visit them. The first leaf always stays.
     fn remove_empty(&mut self) {
         for place in (1..self.leaves.len()).rev() {
-            if self.leaves[place].get_mut().is_ok_and(|leaf| leaf.rows.is_empty()) {
+            if self.leaves[place].get_mut().rows.is_empty() {
                 self.leaves.remove(place);
                 self.borders.remove(place - 1);
             }
@@ -158,9 +157,9 @@ impl Memtable {
     }
 
     fn change(&self, key: Bytes, books: Bookkeeping<'_>, change: impl FnOnce(&mut Leaf, Bytes)) {
-        let all = lock_shared(&self.0);
+        let all = self.0.read();
         let place = all.place_of(&key);
-        let mut leaf = lock_exclusive(&all.leaves[place]);
+        let mut leaf = all.leaves[place].write();
         change(&mut leaf, key);
         leaf.forget_spent(books);
         let rows = leaf.rows.len();
@@ -168,26 +167,26 @@ impl Memtable {
         drop(leaf);
         drop(all);
         if let Some(middle) = middle {
-            lock_exclusive(&self.0).split_at(middle);
+            self.0.write().split_at(middle);
         } else if rows == 0 && place > 0 {
-            lock_exclusive(&self.0).remove_empty();
+            self.0.write().remove_empty();
         }
     }
 
     /// Forgets the spent deletions in leaves that have not been changed since their last reader ended.
     pub fn tidy(&self, books: Bookkeeping<'_>) {
-        for leaf in &lock_shared(&self.0).leaves {
-            lock_exclusive(leaf).forget_spent(books);
+        for leaf in &self.0.read().leaves {
+            leaf.write().forget_spent(books);
         }
-        lock_exclusive(&self.0).remove_empty();
+        self.0.write().remove_empty();
     }
 
     /// Takes over the newest contents of a later table. Those who read this one still see what they saw.
     pub fn absorb(&self, later: &Memtable, readers: &Readers) {
         // The size of a frozen table is not kept up to date.
         let books = Bookkeeping { readers, bytes: &AtomicU64::new(0) };
-        for leaf in &lock_shared(&later.0).leaves {
-            for (key, versions) in lock_shared(leaf).rows.range(&[], None) {
+        for leaf in &later.0.read().leaves {
+            for (key, versions) in leaf.read().rows.range(&[], None) {
                 self.change(key.clone(), books, |leaf, key| leaf.set(key, versions.newest.clone(), books));
             }
         }
@@ -195,8 +194,8 @@ impl Memtable {
 
     /// A row as it was after a change. `None` if it had not been changed.
     pub fn get(&self, key: &[u8], sequence: Sequence) -> Option<Content> {
-        let all = lock_shared(&self.0);
-        let leaf = lock_shared(&all.leaves[all.place_of(key)]);
+        let all = self.0.read();
+        let leaf = all.leaves[all.place_of(key)].read();
         let (_, versions) = leaf.rows.entry(leaf.rows.search(key).ok()?);
         versions.at(sequence).cloned()
     }
@@ -215,10 +214,10 @@ impl Memtable {
             return found;
         }
         let visible = |(key, versions): &(Bytes, Versions)| Some((key.clone(), versions.at(sequence)?.clone()));
-        let all = lock_shared(&self.0);
+        let all = self.0.read();
         let mut place = all.place_of(if reverse { end } else { start });
         loop {
-            let leaf = lock_shared(&all.leaves[place]);
+            let leaf = all.leaves[place].read();
             let rows = leaf.rows.range(start, Some(end)).filter_map(visible);
             let missing = count - found.len();
             let next = if reverse {
@@ -237,7 +236,7 @@ impl Memtable {
 
     /// Keys that divide the table into at most this many parts, with similar numbers of rows.
     pub fn cuts(&self, parts: usize) -> Vec<Bytes> {
-        let all = lock_shared(&self.0);
+        let all = self.0.read();
         let leaves_per_part = all.leaves.len().div_ceil(parts);
         all.borders.iter().skip(leaves_per_part - 1).step_by(leaves_per_part).cloned().collect()
     }
@@ -249,10 +248,10 @@ impl Memtable {
         end: Option<&[u8]>,
         mut use_row: impl FnMut(&[u8], Option<&[u8]>) -> Result<(), E>,
     ) -> Result<(), E> {
-        let all = lock_shared(&self.0);
+        let all = self.0.read();
         let last = end.map_or(all.borders.len(), |end| all.place_of(end));
         for leaf in &all.leaves[all.place_of(start)..=last] {
-            for (key, versions) in lock_shared(leaf).rows.range(start, end) {
+            for (key, versions) in leaf.read().rows.range(start, end) {
                 use_row(key, versions.newest.1.as_deref())?;
             }
         }

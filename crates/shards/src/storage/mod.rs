@@ -27,10 +27,11 @@ mod view;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed, Ordering::SeqCst};
-use std::sync::{Arc, Mutex, OnceLock, RwLock, RwLockReadGuard};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use kontiki_lsm::{Error, Flush, Options, Tree, Version};
+use kontiki_sync::{Mutex, RwLock, RwLockReadGuard};
 use kontiki_txn::Fault;
 use kontiki_world::{Disk, DiskSpace, OpenMode};
 use tokio::sync::Notify;
@@ -47,7 +48,6 @@ pub use self::unusable::{REPLACE, Unusable};
 use self::view::Layers;
 pub use self::view::{View, would_block};
 use crate::codec::{decode, encode_after};
-use crate::lock::{lock, lock_exclusive, lock_shared};
 use crate::settings::Settings;
 
 /// The version of the rows (`docs/internals/formats/shards.md`).
@@ -204,26 +204,26 @@ impl Storage {
 
     /// All rows as they are now. This waits for all writers, so requests use [`Storage::view_of_locked_range`].
     pub fn view(&self) -> View {
-        let _no_writers = lock_exclusive(&self.gate);
+        let _no_writers = self.gate.write();
         self.view_of_locked_range()
     }
 
     /// The rows of a replica whose lock the caller holds. Other rows must not be read through this view, because their
     /// writers may be at work.
     pub fn view_of_locked_range(&self) -> View {
-        let layers = lock_shared(&self.layers);
+        let layers = self.layers.read();
         View::new(Arc::clone(&layers), self.readers.pin())
     }
 
     /// The rows that are on the disk.
     pub fn saved(&self) -> Arc<Version> {
-        Arc::clone(&lock_shared(&self.layers).saved)
+        Arc::clone(&self.layers.read().saved)
     }
 
     /// Begins to change rows.
     pub fn writer(&self) -> Writer<'_> {
-        let gate = lock_shared(&self.gate);
-        Writer { storage: self, _gate: gate, layers: Arc::clone(&lock_shared(&self.layers)) }
+        let gate = self.gate.read();
+        Writer { storage: self, _gate: gate, layers: Arc::clone(&self.layers.read()) }
     }
 
     fn books(&self) -> Bookkeeping<'_> {
@@ -260,7 +260,7 @@ impl Storage {
 
     /// True if compaction does not know of some garbage before the next checkpoint.
     pub fn has_garbage(&self) -> bool {
-        !lock(&self.discarded).is_empty()
+        !self.discarded.lock().is_empty()
     }
 
     /// About how many bytes all rows have, saved or not. A change in memory counts in addition to the row that it replaces.
@@ -277,7 +277,7 @@ impl Storage {
 
     /// Bytes that checkpoints and that compaction have written since the start.
     pub fn written(&self) -> (u64, u64) {
-        *lock(&self.written)
+        *self.written.lock()
     }
 
     /// True if the disk has no space for more rows. What is left is needed to delete some.
@@ -329,14 +329,14 @@ impl Storage {
 
     /// Makes a checkpoint. False if there is no space; the changes then stay in memory. This blocks.
     pub fn save_all(&self) -> Result<bool, Fault> {
-        let mut tree = lock(&self.tree);
+        let mut tree = self.tree.lock();
         let (frozen, generation, discarded) = self.freeze();
         debug_assert!(!self.is_durable(generation), "checkpoints run one at a time, in the order of their generations");
         let before = tree.written().0;
         let is_saved = self.attempt(|| self.write_frozen(&mut tree, &frozen, &discarded))?.is_some();
         self.is_stuck.store(!is_saved, Relaxed);
         if !is_saved {
-            lock(&self.discarded).extend(discarded);
+            self.discarded.lock().extend(discarded);
             return Ok(false);
         }
         // Readers lose the frozen table and get the new version in one step, so they never miss a row.
@@ -352,7 +352,7 @@ impl Storage {
 
     /// Writes sorted rows of a new area to the disk. False if there is no space for them. This blocks.
     pub fn save_apart(&self, rows: &[(Vec<u8>, Bytes)]) -> Result<bool, Fault> {
-        let mut tree = lock(&self.tree);
+        let mut tree = self.tree.lock();
         let write = || {
             let mut flush = tree.flush(&[]);
             for (key, value) in rows {
@@ -398,17 +398,17 @@ impl Storage {
                 Error::Io { source, .. } if source.kind() == ErrorKind::NotFound => {}
                 _ => return Err(self.fail(view::fault(error))),
             }
-            *lock(&self.postponed_by) = Some(error.to_string());
+            *self.postponed_by.lock() = Some(error.to_string());
             return Ok(None);
         }
     }
 
     /// Begins a new active table, and returns one with all changes that are not saved.
     fn freeze(&self) -> (Arc<Memtable>, Generation, Vec<Piece>) {
-        let _no_writers = lock_exclusive(&self.gate);
+        let _no_writers = self.gate.write();
         self.frozen.fetch_add(self.unsaved_bytes(), SeqCst);
         self.unsaved.store(0, SeqCst);
-        let mut current = lock_exclusive(&self.layers);
+        let mut current = self.layers.write();
         let layers = Arc::make_mut(&mut current);
         let active = std::mem::take(&mut layers.active);
         // The last checkpoint has found no space. Together with the deletions since then, it may need less.
@@ -416,14 +416,14 @@ impl Storage {
             frozen.absorb(&active, &self.readers);
         }
         let frozen = Arc::clone(layers.frozen.get_or_insert(active));
-        (frozen, self.generation.fetch_add(1, SeqCst), std::mem::take(&mut lock(&self.discarded)))
+        (frozen, self.generation.fetch_add(1, SeqCst), std::mem::take(&mut self.discarded.lock()))
     }
 
     /// Lets readers see the tree as it is now.
     fn publish(&self, tree: &Tree, has_frozen: bool) {
         self.live.store(tree.version().totals().live_bytes, SeqCst);
-        *lock(&self.written) = tree.written();
-        let mut current = lock_exclusive(&self.layers);
+        *self.written.lock() = tree.written();
+        let mut current = self.layers.write();
         let former = Arc::clone(&current);
         let layers = Arc::make_mut(&mut current);
         layers.saved = Arc::clone(tree.version());
@@ -451,7 +451,7 @@ impl Writer<'_> {
 
     /// Declares rows to be garbage. Their keys must never be used again.
     pub fn discard(&mut self, pieces: impl IntoIterator<Item = Piece>) {
-        lock(&self.storage.discarded).extend(pieces);
+        self.storage.discarded.lock().extend(pieces);
     }
 
     /// The rows of the replica that is being changed, with all changes so far.

@@ -1,10 +1,10 @@
 //! Numbers the changes of rows, and tracks the oldest moment that a view still shows.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
-use std::sync::{Arc, Mutex};
 
-use crate::lock::lock;
+use kontiki_sync::Mutex;
 
 /// Numbers the changes.
 pub type Sequence = u64;
@@ -42,7 +42,7 @@ impl Readers {
 
     /// Pins the present moment. This protects only rows that nobody changes during the call.
     pub fn pin(self: &Arc<Readers>) -> Pin {
-        let mut pins = lock(&self.pins);
+        let mut pins = self.pins.lock();
         let sequence = self.last_change.load(SeqCst);
         match pins.back_mut() {
             Some((newest, count)) if *newest == sequence => *count += 1,
@@ -58,7 +58,7 @@ impl Readers {
 
 impl Clone for Pin {
     fn clone(&self) -> Pin {
-        let mut pins = lock(&self.readers.pins);
+        let mut pins = self.readers.pins.lock();
         let place = pins.partition_point(|(sequence, _)| *sequence < self.sequence);
         pins[place].1 += 1;
         Pin { readers: Arc::clone(&self.readers), sequence: self.sequence }
@@ -67,7 +67,7 @@ impl Clone for Pin {
 
 impl Drop for Pin {
     fn drop(&mut self) {
-        let mut pins = lock(&self.readers.pins);
+        let mut pins = self.readers.pins.lock();
         let place = pins.partition_point(|(sequence, _)| *sequence < self.sequence);
         pins[place].1 -= 1;
         if pins[place].1 == 0 {

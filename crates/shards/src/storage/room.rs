@@ -5,12 +5,11 @@
 //! *reserve*, which is given up when a write finds no space. The disk then counts as full until the reserve is back.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex};
 
+use kontiki_sync::Mutex;
 use kontiki_world::{Disk, DiskSpace, OpenMode};
-
-use crate::lock::lock;
 
 /// The margin is this part of the disk, up to a limit.
 const MARGIN_DIVISOR: u64 = 20;
@@ -68,7 +67,7 @@ impl Room {
 
     /// The size of the disk at the last review.
     pub fn space(&self) -> Option<DiskSpace> {
-        *lock(&self.space)
+        *self.space.lock()
     }
 
     /// Bytes that could be written at the last review, by giving up the reserve.
@@ -83,13 +82,13 @@ impl Room {
 
     /// Looks at the disk, and gives the reserve its size. This blocks.
     pub fn review(&self, demand: Demand) {
-        let _resizing = lock(&self.resizing);
+        let _resizing = self.resizing.lock();
         // In steps, so that the file seldom changes. A small store needs little to delete all that it has.
         let wanted = demand.data.next_power_of_two().min(self.reserve_bytes_max).max(RESERVE_BYTES_MIN);
         let reserved = self.reserved.load(Relaxed);
         let spare = |missing: u64| {
             let space = self.disk.space(&self.dir);
-            *lock(&self.space) = space;
+            *self.space.lock() = space;
             let Some(DiskSpace { available, capacity }) = space else { return Some(u64::MAX) };
             available.checked_sub(margin_bytes(capacity) + demand.unsaved + missing)
         };
@@ -109,10 +108,10 @@ impl Room {
 
     /// A write has found no space. True if there was a reserve to give up for it. This blocks.
     pub fn give_up_reserve(&self) -> bool {
-        let _resizing = lock(&self.resizing);
+        let _resizing = self.resizing.lock();
         self.full_at.store(0, Relaxed);
         let had_some = self.reserved.load(Relaxed) > 0 && self.resize(0).is_ok();
-        *lock(&self.space) = self.disk.space(&self.dir);
+        *self.space.lock() = self.disk.space(&self.dir);
         had_some
     }
 

@@ -1,13 +1,11 @@
 //! What the part of a program that makes regular backups needs of its store.
 
-use std::sync::MutexGuard;
-
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use kontiki_sync::MutexGuard;
 
 use crate::api::{Error, RangeId};
 use crate::backup::Status;
-use crate::lock::lock;
 use crate::store::Store;
 
 impl Store {
@@ -23,14 +21,14 @@ impl Store {
     /// What the metrics and the status say about backups.
     #[doc(hidden)]
     pub fn backup_status(&self) -> MutexGuard<'_, Status> {
-        lock(&self.0.backup_status)
+        self.0.backup_status.lock()
     }
 
     /// The [mark](crate::backup::Piece::mark) of a range in a capture.
     #[doc(hidden)]
     #[must_use]
     pub fn captured_mark(&self, capture: u64, range: RangeId) -> Option<(RangeId, u64, u64)> {
-        let mut backups = lock(&self.0.backups);
+        let mut backups = self.0.backups.lock();
         let captured = backups.get_mut(&capture)?;
         captured.used = self.0.now();
         let captured = captured.ranges.get(&range).filter(|captured| captured.rows.is_some())?;

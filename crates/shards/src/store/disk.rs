@@ -5,7 +5,6 @@ use std::sync::atomic::Ordering::Relaxed;
 use kontiki_world::DiskSpace;
 
 use crate::api::StoreId;
-use crate::lock::lock;
 use crate::store::Store;
 
 /// The disk and the tables of a store. Counts begin at its start.
@@ -69,7 +68,7 @@ impl Store {
     /// The size of a store's file system, as it has last reported it to placement.
     #[must_use]
     pub fn space_of(&self, store: StoreId) -> Option<DiskSpace> {
-        let (available, capacity) = lock(&self.0.healths).get(&store)?.space?;
+        let (available, capacity) = self.0.healths.lock().get(&store)?.space?;
         Some(DiskSpace { available, capacity })
     }
 }

@@ -8,7 +8,6 @@ use crate::api::{StoreId, StoreState, Warning};
 use crate::bug::{self, planted};
 use crate::foreign_stores::printable;
 use crate::greeting::Greeting;
-use crate::lock::lock;
 use crate::replica::Mismatch;
 use crate::store::Store;
 
@@ -22,11 +21,11 @@ impl Store {
         if self.0.are_files_gone.get().is_some_and(|are_gone| are_gone()) {
             warnings.push(Warning::FilesGone { store: self.id() });
         }
-        if let replicas @ 1.. = lock(&self.0.stopped).len() as u64 {
+        if let replicas @ 1.. = self.0.stopped.lock().len() as u64 {
             warnings.push(Warning::EntriesLost { store: self.id(), replicas });
         }
         warnings.extend(self.0.full_disk_warning());
-        let ranges: Vec<_> = lock(&self.0.damaged).keys().copied().collect();
+        let ranges: Vec<_> = self.0.damaged.lock().keys().copied().collect();
         warnings.extend((!ranges.is_empty()).then(|| Warning::RowsDamaged { store: self.id(), ranges }));
         if self.0.counts.mismatches.load(Relaxed) > 0 {
             let undecided = self.0.ranges().into_iter().filter(|it| it.state().mismatch == Some(Mismatch::Undecided));
@@ -84,7 +83,7 @@ impl Store {
         let stores = self.0.stores.borrow().clone();
         let present = stores.into_iter().filter(|known| known.state != StoreState::Removed);
         let addresses = present.map(|known| (known.id, known.peer_url)).collect();
-        let marks = lock(&self.0.incarnations).others();
+        let marks = self.0.incarnations.lock().others();
         Greeting::Store { cluster: self.cluster(), store: self.id(), addresses, marks }.encode()
     }
 

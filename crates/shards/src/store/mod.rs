@@ -168,13 +168,13 @@ impl Store {
     /// What this store says about itself.
     #[must_use]
     pub fn profile(&self) -> Profile {
-        crate::lock::lock(&self.0.profile).clone()
+        self.0.profile.lock().clone()
     }
 
     /// Changes that. Placement records it with the next report. To begin with a profile, call this before the
     /// [tasks](Opened::tasks) run, or use [`NodeOptions`](crate::NodeOptions).
     pub fn change_profile(&self, change: impl FnOnce(&mut Profile)) {
-        change(&mut crate::lock::lock(&self.0.profile));
+        change(&mut self.0.profile.lock());
     }
 
     /// The latest timestamp at which this store's replicas within these bounds can all be read without any other store. `None` if

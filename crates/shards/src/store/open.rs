@@ -11,7 +11,6 @@ use kontiki_txn::Fault;
 use crate::api::{Column, Epoch, FOUNDING_MARK, RangeId, RangeInfo, StoreInfo, StoreState};
 use crate::command::Update;
 use crate::incarnations::{self, Incarnations};
-use crate::lock::lock;
 use crate::machine::Machine;
 use crate::placement::Table;
 use crate::record::{Bounds, FIRST_INCARNATION, Record, Usage, first_members};
@@ -75,7 +74,7 @@ impl Store {
         engine.let_groups_sleep(settings.election_timeout() / 10, entropy.draw());
         let shared = Arc::new(StoreContext::new((cluster, store), settings, clock, entropy, (storage, incarnations)));
         if !is_new {
-            lock(&shared.clocks).begin_probation(shared.now());
+            shared.clocks.lock().begin_probation(shared.now());
         }
         let prepared = if is_new && founder { found_cluster(&shared, founders) } else { Ok(()) };
         let recover = prepared.and_then(|()| recovery::recover(&shared, &engine, &recovered));
@@ -85,7 +84,7 @@ impl Store {
         let empty = || Arc::new(Replica::new(RangeId::PLACEMENT, FIRST_INCARNATION, None, shared.now()));
         let placement = Arc::clone(shared.registry().replicas.entry(RangeId::PLACEMENT).or_insert_with(empty));
         add_replicas(&shared, &mut engine, recovered)?;
-        if lock(&shared.incarnations).refuses_clients() {
+        if shared.incarnations.lock().refuses_clients() {
             shared.foreign_stores.refuse_until(shared.now() + foreign_stores::AFTER_START);
         }
         let core = Arc::new(Core::new(shared, engine.orders(), placement));

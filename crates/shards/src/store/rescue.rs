@@ -14,7 +14,6 @@ use crate::api::{DiscontinuityCause, Epoch, Error, RangeId, Request, Span, Store
 use crate::backup::Captured;
 use crate::codec::encode;
 use crate::command::{Command, Update};
-use crate::lock::lock;
 use crate::machine::Machine;
 use crate::machine::salvage::{Source, salvage};
 use crate::record::{Bounds, FIRST_INCARNATION, Record, Usage, first_members};
@@ -85,7 +84,7 @@ impl Store {
             survey.replicas.push(survivor(replica.id, record, FIRST_STATE, &record.configuration));
         }
         let versions = survey.replicas.iter().map(|replica| (replica.descriptor.id, replica.descriptor.epoch.version));
-        *lock(&core.surveyed) = versions.collect();
+        *core.surveyed.lock() = versions.collect();
         Ok(survey)
     }
 
@@ -144,7 +143,7 @@ impl Store {
                     return Err(Error::NotLeader { range, leader });
                 };
                 // If the range has absorbed its neighbour since the plan was made, the planned end would discard those keys.
-                if lock(&core.surveyed).get(&range) != Some(&context.version) || version <= context.version {
+                if core.surveyed.lock().get(&range) != Some(&context.version) || version <= context.version {
                     return Err(has_changed(range));
                 }
                 core.propose(&context, &Command::Fit { end, next, version }, None).await?;
@@ -209,7 +208,7 @@ impl Store {
         let Some(replica) = core.replica(range) else { return Ok(()) };
         // An order can arrive late, when this store has become a member of the recovered range.
         let version = replica.state().record.as_ref().map(|record| record.bounds.epoch.version);
-        if version.is_none() || lock(&core.surveyed).get(&range) != version.as_ref() {
+        if version.is_none() || core.surveyed.lock().get(&range) != version.as_ref() {
             return Err(has_changed(range));
         }
         // The log of a range is needed to repeat its splits until a checkpoint has them. Otherwise this works on a full disk.

@@ -18,7 +18,6 @@ use crate::api::Span;
 use crate::bug::{self, planted};
 use crate::client::{Client, Progress, TxnError};
 use crate::jobs::Job;
-use crate::lock::lock;
 use crate::serve::blockers::Blocker;
 use crate::serve::core::Core;
 use crate::serve::routing::RequestContext;
@@ -37,7 +36,7 @@ pub async fn run(core: &Core, client: &Client, stuck: &PendingRanges) {
         core.jobs.round(Job::Blockers);
         core.pause(core.settings.report_interval).await;
         let now = core.now();
-        lock(&core.blockers).retain(|_, blocker| now < blocker.last_seen + FORGOTTEN_AFTER);
+        core.blockers.lock().retain(|_, blocker| now < blocker.last_seen + FORGOTTEN_AFTER);
         for context in stuck.take().into_iter().filter_map(|id| core.own_context(&core.replica(id)?)) {
             if let Err(error) = unblock(core, client, &context).await {
                 tracing::debug!(
@@ -89,11 +88,11 @@ async fn unblock(core: &Core, client: &Client, context: &RequestContext) -> Resu
 /// Asks the primary key about a transaction, and remembers the answer.
 async fn ask(core: &Core, client: &Client, blocking: &LockInfo, now: Timestamp) -> Progress {
     let first = Blocker { first_seen: core.now(), last_seen: core.now(), min_commit: Timestamp::ZERO };
-    let known = *lock(&core.blockers).entry(blocking.start).or_insert(first);
+    let known = *core.blockers.lock().entry(blocking.start).or_insert(first);
     let is_overdue = core.now() >= known.first_seen + GRACE;
     // A primary key that cannot be reached must not keep the other transactions from being asked.
     let progress = client.hasten(blocking, now, is_overdue).await.unwrap_or(Progress::CommitsFrom(Timestamp::ZERO));
-    let mut blockers = lock(&core.blockers);
+    let mut blockers = core.blockers.lock();
     match progress {
         Progress::Ended(_) => drop(blockers.remove(&blocking.start)),
         Progress::CommitsFrom(bound) => {

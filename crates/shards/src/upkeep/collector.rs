@@ -10,7 +10,6 @@ use crate::api::{Hold, Policy, Scope, Span};
 use crate::backup::HOLD_SERVICE;
 use crate::client::{Client, TxnError};
 use crate::jobs::{Job, Obstacle};
-use crate::lock::lock;
 use crate::serve::core::Core;
 use crate::serve::safe_points::before;
 use crate::upkeep::deleted_keyspaces;
@@ -65,7 +64,7 @@ fn explain(error: &TxnError) -> String {
 fn oldest_hold(core: &Core) -> Option<Obstacle> {
     let millis = time_if_in_charge(core)?;
     let now = Timestamp::of_millis(millis);
-    let change_log_lag = CHANGE_LOG_LAG + Duration::from_millis(lock(&core.backup_status).changes_interval_ms);
+    let change_log_lag = CHANGE_LOG_LAG + Duration::from_millis(core.backup_status.lock().changes_interval_ms);
     let policy = core.policy();
     let table = core.table();
     let usual = policy.keep(table.stores.values());

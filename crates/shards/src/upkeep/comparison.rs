@@ -9,7 +9,6 @@ use kontiki_world::before;
 use crate::api::{StoreId, Warning};
 use crate::clocks::{Reading, Report};
 use crate::jobs::Job;
-use crate::lock::lock;
 use crate::question::{Answer, Question};
 use crate::serve::core::Core;
 
@@ -20,8 +19,8 @@ pub async fn run(core: Arc<Core>) {
         let began = core.now();
         compare(&core).await;
         let refuses_clients = core.foreign_stores.refusal(|| core.now()).is_some();
-        lock(&core.incarnations).set_refuses_clients(refuses_clients);
-        if lock(&core.incarnations).advance(&core.storage) {
+        core.incarnations.lock().set_refuses_clients(refuses_clients);
+        if core.incarnations.lock().advance(&core.storage) {
             core.save_then(|| ());
         }
         log_changes(&core, &mut logged);
@@ -38,12 +37,12 @@ pub async fn run(core: Arc<Core>) {
 
 async fn compare(core: &Core) {
     let (own, deadline) = (core.id(), core.now() + core.settings.election_timeout());
-    let reading = lock(&core.clocks).read(core.now(), core.clock.time_of_day_ms());
-    let question = Question::Compare(own, reading, lock(&core.incarnations).own());
+    let reading = core.clocks.lock().read(core.now(), core.clock.time_of_day_ms());
+    let question = Question::Compare(own, reading, core.incarnations.lock().own());
     let reports = match core.ask(&core.placement, &question, deadline).await {
         Some(Answer::Compared(reports, marks)) => {
             core.check_past(&marks);
-            let mut incarnations = lock(&core.incarnations);
+            let mut incarnations = core.incarnations.lock();
             marks
                 .into_iter()
                 .filter(|(store, _)| *store != own)
@@ -56,7 +55,7 @@ async fn compare(core: &Core) {
     let now = core.now();
     // The answer may have waited while this process was paused, and would make the others' clocks look slow.
     let Some(reports) = reports.filter(|_| now <= deadline + core.settings.election_timeout()) else { return };
-    if lock(&core.clocks).compare(own, (now, core.clock.time_of_day_ms()), &reports, core.silence_max()) {
+    if core.clocks.lock().compare(own, (now, core.clock.time_of_day_ms()), &reports, core.silence_max()) {
         core.compared.notify_waiters();
     }
 }

@@ -6,7 +6,6 @@ use std::sync::atomic::Ordering::Relaxed;
 use crate::api::{Profile, Span, StoreLoad};
 use crate::command::Update;
 use crate::jobs::Job;
-use crate::lock::lock;
 use crate::question::{Answer, Question};
 use crate::serve::core::Core;
 
@@ -36,14 +35,14 @@ pub async fn run(core: Arc<Core>) {
         }
         // While stores join, each wants to know soon that the others are up.
         let stores = core.stores.borrow().len();
-        let pause = if is_heard && lock(&core.heard).1.len() == stores { interval } else { interval / 10 };
+        let pause = if is_heard && core.heard.lock().1.len() == stores { interval } else { interval / 10 };
         core.clock.sleep_until(now + pause).await;
     }
 }
 
 /// Lets placement record this store's flags. It does so before its first report, from which on it gets replicas.
 async fn publish_profile(core: &Core) {
-    let (profile, key) = (lock(&core.profile).clone(), Profile::key(core.id()));
+    let (profile, key) = (core.profile.lock().clone(), Profile::key(core.id()));
     let Some(policy) = core.known_policy() else { return };
     let update = match policy.stores.get(&core.id()) {
         Some(recorded) if *recorded == profile => return,
@@ -63,7 +62,7 @@ async fn report(core: &Core, load: StoreLoad) -> bool {
     else {
         return false;
     };
-    *lock(&core.heard) = (core.now(), heard);
+    *core.heard.lock() = (core.now(), heard);
     let has_moved = core.table().store(own.id).is_ok_and(|known| !known.has_addresses_of(own));
     !has_moved || core.update(Update::Addresses(own.clone()), deadline).await.is_ok()
 }

@@ -9,7 +9,6 @@ use kontiki_txn::{Kind, LockInfo, Read, Reply, Timestamp};
 
 use crate::api::{Error, RangeId};
 use crate::jobs::Obstacle;
-use crate::lock::lock;
 use crate::replica::Replica;
 use crate::serve::core::Core;
 
@@ -110,7 +109,7 @@ fn blocking_lock(core: &Core, replica: &Arc<Replica>, resolved: Timestamp) -> Re
     let read = Read::Locks { start: Bytes::new(), end: Bytes::new(), until: resolved, limit: LOCKS_MAX };
     let reply = kontiki_txn::read(&core.rows(&context, |_| ())?.0, &read, Timestamp::ZERO);
     let Reply::Locks(locks) = reply.map_err(|fault| core.fail(fault))? else { return Ok(None) };
-    let blockers = lock(&core.blockers);
+    let blockers = core.blockers.lock();
     Ok(locks.into_iter().find(|found| {
         let pushed_to = blockers.get(&found.start).map_or(Timestamp::ZERO, |blocker| blocker.min_commit);
         matches!(found.kind, Kind::Put | Kind::Delete) && found.min_commit.max(pushed_to) <= resolved.next()

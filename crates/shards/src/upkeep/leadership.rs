@@ -8,7 +8,6 @@ use kontiki_raft::{GroupId, NodeId};
 use crate::api::StoreId;
 use crate::bug::{self, planted};
 use crate::jobs::Job;
-use crate::lock::lock;
 use crate::serve::core::Core;
 
 /// A sleeping group first has to find out which followers keep up, so each round asks so many times.
@@ -24,7 +23,7 @@ pub async fn run(core: Arc<Core>) {
     loop {
         core.jobs.round(Job::Leadership);
         core.pause(interval.min(election) / 2).await;
-        let is_cut_off = core.now() >= lock(&core.heard).0.max(core.started) + silence_max;
+        let is_cut_off = core.now() >= core.heard.lock().0.max(core.started) + silence_max;
         let is_unfit = core.has_wrong_clock(core.id()) || core.foreign_stores.refusal(|| core.now()).is_some();
         if !is_cut_off && !is_unfit || planted(bug::UNFIT_LEADER_STAYS) {
             (next_round, backoff) = (core.now(), 1);

@@ -31,7 +31,6 @@ use futures_util::future::{BoxFuture, join_all, select};
 
 use crate::client::Client;
 use crate::jobs::Job;
-use crate::lock::lock;
 use crate::serve::core::Core;
 use crate::shared::PendingRanges;
 
@@ -73,7 +72,7 @@ pub fn with_client(core: Arc<Core>, client: Client) -> Task {
             }
         };
         let client = Arc::new(client);
-        *lock(&core.own_client) = Arc::downgrade(&client);
+        *core.own_client.lock() = Arc::downgrade(&client);
         let stuck = PendingRanges::default();
         let tasks: Vec<(Job, BoxFuture<'_, ()>)> = vec![
             (Job::Collector, Box::pin(collector::run(&core, &client))),

@@ -16,7 +16,6 @@ use kontiki_txn::Fault;
 use kontiki_world::before;
 
 use crate::jobs::Job;
-use crate::lock::lock;
 use crate::record::Record;
 use crate::replica::{Mismatch, Replica};
 use crate::serve::core::Core;
@@ -94,7 +93,7 @@ async fn repair(core: &Core, damage: &[Damage]) {
     };
     let is_fit = |replica: &Replica| Some((replica.id, may_give_up(replica, &damaged_record(replica)?)));
     let found: Vec<_> = replicas.iter().filter_map(|replica| is_fit(replica)).collect();
-    *lock(&core.damaged) = found.iter().copied().collect();
+    *core.damaged.lock() = found.iter().copied().collect();
     if found.is_empty() {
         return;
     }
@@ -107,7 +106,7 @@ async fn repair(core: &Core, damage: &[Damage]) {
             core.post(Event::Damaged(GroupId(range.0)));
             continue;
         }
-        lock(&core.damaged).insert(range, false);
+        core.damaged.lock().insert(range, false);
         if replica.state().led_by(core.id()).is_some() {
             core.whole_copies(range, &record)
                 .into_iter()

@@ -13,7 +13,6 @@ use crate::api::{Descriptor, Epoch, Plan, RangeId, RangeInfo, Span, StoreId};
 use crate::codec::encode;
 use crate::command::Update;
 use crate::jobs::Job;
-use crate::lock::lock;
 use crate::machine::Machine;
 use crate::placement::members::{self, Step, Wanted};
 use crate::record::{Bounds, FIRST_INCARNATION, Record};
@@ -97,7 +96,7 @@ impl Steward<'_> {
         self.waits.retain(|_, (_, until)| now < *until + forgotten);
         self.behind.clear();
         self.follow_stores();
-        if now >= lock(&core.heard).0 + core.silence_max() {
+        if now >= core.heard.lock().0 + core.silence_max() {
             self.cut_off = now;
         }
         // Time without the others does not count. After a restart, a record may be older than the entry that has accepted its
@@ -178,7 +177,7 @@ impl Steward<'_> {
         let up = known.into_iter().filter(|store| core.is_up(*store));
         self.up_since = up.map(|store| (store, self.up_since.get(&store).copied().unwrap_or(now))).collect();
         let steady = self.up_since.iter().filter(|(_, since)| now > **since + core.silence_max() + self.rounds(1));
-        *lock(&core.steady_stores) = steady.map(|(store, _)| *store).collect();
+        *core.steady_stores.lock() = steady.map(|(store, _)| *store).collect();
     }
 
     /// Does the next step for a range. True if it should be looked at again soon.

@@ -22,7 +22,6 @@ use crate::api::{Claim, ExtendedRequest, ExtendedResponse, RangeId, Resolved, Sp
 use crate::bug::{self, planted};
 use crate::client::Client;
 use crate::jobs::Job;
-use crate::lock::lock;
 use crate::replica::Replica;
 use crate::serve::core::Core;
 use crate::serve::routing::RequestContext;
@@ -116,7 +115,7 @@ fn look(core: &Core, replica: &Arc<Replica>, now: Timestamp) -> Option<Candidate
     drop(state);
     let mut by_locks = known.map_or(Timestamp::ZERO, |(_, by_locks)| by_locks);
     if let Some(rows) = rows {
-        let min_commit = |start| lock(&core.blockers).get(&start).map_or(Timestamp::ZERO, |blocker| blocker.min_commit);
+        let min_commit = |start| core.blockers.lock().get(&start).map_or(Timestamp::ZERO, |blocker| blocker.min_commit);
         by_locks = kontiki_txn::resolved_by_bounded_locks(&rows, &min_commit).map_err(|fault| core.fail(fault)).ok()?;
         replica.state().resolved_by_locks = Some((index, by_locks));
     }

@@ -11,7 +11,6 @@ use kontiki_raft::{Configuration, GroupId, Term};
 use crate::api::{Policy, RangeId, StoreId, StoreInfo, StoreLoad, StoreState};
 use crate::command::Update;
 use crate::jobs::Job;
-use crate::lock::lock;
 use crate::placement::balance::{self, Fitness};
 use crate::placement::members::{self, Step, Wanted};
 use crate::placement::spread::Locations;
@@ -56,7 +55,7 @@ pub async fn run(core: Arc<Core>) {
             shortfall = Shortfall::default();
             core.jobs.set_obstacle(Job::Scheduler, None);
         }
-        let heard = lock(&core.heard).0;
+        let heard = core.heard.lock().0;
         let Some((present, term)) = led.filter(|_| core.now() < heard + 2 * interval) else { continue };
         // The engine applies updates on another thread. If they were counted later, one that this round has missed would count
         // as seen, and an idle cluster would never plan for it.
@@ -81,7 +80,7 @@ pub async fn run(core: Arc<Core>) {
             leader.filter(|to| globals.balancing && rank(to) < rank(&core.id())),
         );
         redundancy::remember_zones(&core, &stores, &policy).await;
-        let wrong_clocks: Vec<StoreId> = lock(&core.clocks).wrong.keys().copied().collect();
+        let wrong_clocks: Vec<StoreId> = core.clocks.lock().wrong.keys().copied().collect();
         let inputs = Inputs { term, updates, policy, fitness, wrong_clocks };
         if settled.as_ref() == Some(&inputs) {
             continue;
@@ -108,7 +107,7 @@ fn fitness(core: &Core, store: &StoreInfo) -> Fitness {
     let is_dead = heard.is_some_and(|heard| Duration::from_millis(heard.silent_ms) >= core.settings.dead_after);
     let StoreLoad { bytes, quota, .. } = heard.map(|heard| heard.load).unwrap_or_default();
     let quota = quota.unwrap_or(u64::MAX);
-    let space = lock(&core.healths).get(&store.id).and_then(|health| health.space);
+    let space = core.healths.lock().get(&store.id).and_then(|health| health.space);
     let is_tight = space.is_some_and(|(available, capacity)| available < (capacity / 5).min(TIGHT_BYTES_MAX));
     match store.state {
         StoreState::Removed => Fitness::Lost,

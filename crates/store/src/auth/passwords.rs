@@ -4,10 +4,11 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use kontiki_kv::{OperationError, PasswordHash, User};
+use kontiki_sync::Mutex;
 use kontiki_world::Entropy;
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
@@ -146,12 +147,12 @@ impl Passwords {
     }
 
     fn remembers(&self, name: &str, hash: &Bytes, seal: &[u8; 32]) -> bool {
-        let remembered = self.remembered.lock().unwrap_or_else(PoisonError::into_inner);
+        let remembered = self.remembered.lock();
         remembered.get(name).is_some_and(|found| found.hash == hash && bool::from(found.seal.ct_eq(seal)))
     }
 
     fn remember(&self, name: Arc<str>, right: Remembered) {
-        let mut remembered = self.remembered.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut remembered = self.remembered.lock();
         if remembered.len() >= REMEMBERED_MAX && !remembered.contains_key(&name) {
             remembered.pop_first();
         }

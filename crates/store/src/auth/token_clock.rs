@@ -1,10 +1,10 @@
 //! The age of simple tokens, as one member sees it.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use kontiki_kv::TokenDigest;
+use kontiki_sync::{Mutex, MutexGuard};
 
 /// Most tokens that one entry deletes.
 const EXPIRED_MAX: usize = 1_000;
@@ -41,7 +41,7 @@ impl TokenClock {
     }
 
     fn ages(&self) -> MutexGuard<'_, BTreeMap<TokenDigest, Age>> {
-        self.ages.lock().unwrap_or_else(PoisonError::into_inner)
+        self.ages.lock()
     }
 
     /// Records that a token was created or renewed.

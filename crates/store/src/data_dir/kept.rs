@@ -7,10 +7,11 @@
 use std::collections::VecDeque;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use kontiki_kv::ValueLog;
 use kontiki_log::segment_name;
+use kontiki_sync::{Mutex, MutexGuard};
 use kontiki_world::{Disk, File, OpenMode};
 
 use crate::disk_waits;
@@ -42,7 +43,7 @@ impl KeptFiles {
     }
 
     fn open(&self) -> MutexGuard<'_, VecDeque<(u64, Arc<dyn File>)>> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+        self.open.lock()
     }
 
     fn file(&self, segment: u64) -> io::Result<Arc<dyn File>> {

@@ -14,11 +14,12 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_kv::KeptSegments;
 use kontiki_raft::planted::planted;
+use kontiki_sync::{Condvar, Mutex, MutexGuard, RwLock};
 use kontiki_world::{DirectoryLock, Disk, File, OpenMode, is_full};
 
 use super::KeptFiles;
@@ -47,7 +48,7 @@ struct SpaceState {
 
 impl Space {
     fn state(&self) -> MutexGuard<'_, SpaceState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Repeats an attempt until there is space, or until the wait is ended.
@@ -66,7 +67,7 @@ impl Space {
             );
         }
         while full(&result) && !state.closed {
-            state = self.changed.wait_timeout(state, GROW_AGAIN).unwrap_or_else(PoisonError::into_inner).0;
+            state = self.changed.wait_timeout(state, GROW_AGAIN).0;
             drop(state); // an attempt may take long, and others read this state
             result = attempt();
             state = self.state();
@@ -130,9 +131,9 @@ impl StateFile {
 
     /// Writes, and records what was written. Returns how many bytes the next sync will cover.
     fn write_noted(&self, offset: u64, data: &[u8]) -> io::Result<u64> {
-        let unsynced = self.unsynced.read().unwrap_or_else(PoisonError::into_inner);
+        let unsynced = self.unsynced.read();
         self.take_space(|| self.file.write_all_at(data, offset))?;
-        let mut unsynced = unsynced.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut unsynced = unsynced.lock();
         if self.space_to_wait_for.is_some() {
             unsynced.writes.push((offset, data.to_vec()));
         }
@@ -152,18 +153,13 @@ impl redb::StorageBackend for StateFile {
 
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.take_space(|| self.file.set_len(len))?;
-        self.unsynced
-            .write()
-            .unwrap_or_else(PoisonError::into_inner)
-            .get_mut()
-            .unwrap_or_else(PoisonError::into_inner)
-            .cut(len);
+        self.unsynced.write().get_mut().cut(len);
         Ok(())
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        let mut unsynced = self.unsynced.write().unwrap_or_else(PoisonError::into_inner);
-        let unsynced = unsynced.get_mut().unwrap_or_else(PoisonError::into_inner);
+        let mut unsynced = self.unsynced.write();
+        let unsynced = unsynced.get_mut();
         let mut failed = false;
         self.take_space(|| {
             if std::mem::replace(&mut failed, true) {

@@ -6,8 +6,8 @@
 //! If a client has left meanwhile, its renewal is dropped: nobody should keep a lease alive for a client that is gone.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use kontiki_sync::{Mutex, MutexGuard};
 use tokio::sync::{Notify, oneshot};
 
 use super::answer::LeaseAnswer;
@@ -33,7 +33,7 @@ struct Stopped<T> {
 
 impl Renewals {
     fn lock(&self) -> MutexGuard<'_, Stopped<VecDeque<Renewal>>> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        self.waiting.lock()
     }
 
     /// Adds a renewal. The response arrives when the leader has answered.

@@ -231,7 +231,7 @@ fn callers_that_have_gone_do_not_ask_for_a_description() {
     let (stays, _answer) = oneshot::channel();
     link.request_status(stays);
     assert!(link.wants_status());
-    assert_eq!(lock(&link.status_requests).len(), 1);
+    assert_eq!(link.status_requests.lock().len(), 1);
 }
 
 #[test]

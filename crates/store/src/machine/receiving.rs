@@ -3,10 +3,11 @@
 //! The snapshot counts only when all parts have arrived, agree with their totals and are durable. Then its file is
 //! renamed. So after a crash there is a complete state, and perhaps an unfinished file that the next start removes.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use kontiki_kv::{KvError, SnapshotSink};
+use kontiki_sync::Mutex;
 use kontiki_world::is_full;
 
 use crate::data_dir::StateDir;
@@ -41,7 +42,7 @@ impl Receiving {
     /// # Errors
     /// If the disk fails.
     pub fn take(&self, rows: &Bytes, last: bool) -> Result<bool, String> {
-        let mut stage = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut stage = self.0.lock();
         let (dir, sink) = match std::mem::take(&mut *stage) {
             Stage::None => return Ok(false),
             Stage::Begun(dir, salt) => {

@@ -70,8 +70,8 @@ impl Rests {
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "a test ends at the first surprise")]
 mod tests {
+    use kontiki_sync::Mutex;
     use std::path::Path;
-    use std::sync::Mutex;
 
     use kontiki_world::{DirectoryLock, SimDisk, Sleep};
 
@@ -83,7 +83,7 @@ mod tests {
 
     impl Clock for TestClock {
         fn now(&self) -> Duration {
-            self.0.lock().unwrap().0
+            self.0.lock().0
         }
 
         fn sleep_until(&self, _: Duration) -> Sleep {
@@ -91,7 +91,7 @@ mod tests {
         }
 
         fn queued(&self) -> Duration {
-            self.0.lock().unwrap().1
+            self.0.lock().1
         }
 
         fn time_of_day_ms(&self) -> u64 {
@@ -105,7 +105,7 @@ mod tests {
         let state = StateDir::open(Arc::new(SimDisk::new(1)), dir, Arc::new(DirectoryLock::unshared(dir))).unwrap();
         let mut rests = Rests::new(clock.clone(), state);
         let mut due = |worked: u64, queued: u64| {
-            let mut shown = clock.0.lock().unwrap();
+            let mut shown = clock.0.lock();
             *shown = (shown.0 + Duration::from_millis(worked + queued), shown.1 + Duration::from_millis(queued));
             drop(shown);
             rests.due()

@@ -1,12 +1,13 @@
 //! Makes the state file as small as its content, in the background. A checkpoint is written to a second file, which
 //! then replaces the first.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use kontiki_engine::{CheckpointJob, MachineError};
 use kontiki_kv::Kv;
 use kontiki_raft::SnapshotMeta;
+use kontiki_sync::Mutex;
 
 use crate::data_dir::StateDir;
 use crate::machine::{Done, failure, kv_failure};
@@ -19,19 +20,19 @@ pub struct StateGeneration(Arc<Mutex<u64>>);
 impl StateGeneration {
     /// Replaces the state by calling `replace`.
     pub fn replace<T>(&self, replace: impl FnOnce() -> T) -> T {
-        let mut generation = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut generation = self.0.lock();
         *generation += 1;
         replace()
     }
 
     /// The number of the current state.
     pub fn present(&self) -> u64 {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.0.lock()
     }
 
     /// Calls a function unless the state was replaced since `begun`.
     fn unless_replaced<T>(&self, begun: u64, act: impl FnOnce() -> T) -> Option<T> {
-        let generation = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let generation = self.0.lock();
         (*generation == begun).then(act)
     }
 }

@@ -11,7 +11,6 @@ use super::slot::Slot;
 use super::usage::position;
 use crate::catalog::{DIRECTORY, Record, State};
 use crate::duties::scrub_status;
-use crate::link::lock;
 use crate::standby::Summary;
 
 /// How late backups may be.
@@ -125,7 +124,7 @@ impl Host {
     }
 
     fn open_slots(&self) -> Vec<Arc<Slot>> {
-        lock(&self.active).values().cloned().collect()
+        self.active.lock().values().cloned().collect()
     }
 
     fn most_urgent(

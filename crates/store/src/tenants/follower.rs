@@ -1,7 +1,7 @@
 //! Follows the directory: keeps the catalog up to date, and creates and removes the replicas of this member as it says.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -17,7 +17,6 @@ use super::membership::is_from_before_force;
 use super::site::Urgency;
 use super::slot::{Session, Slot};
 use crate::catalog::{Catalog, Key};
-use crate::link::lock;
 use crate::watch::{WatchCreate, WatchKind};
 
 /// How long to wait before the directory is read again, or a replica is created again, after a failure.
@@ -86,7 +85,7 @@ impl Host {
     /// Changes the catalog, and then the replicas of these tenants.
     fn follow(self: &Arc<Host>, ids: BTreeSet<u64>, revision: i64, change: impl FnOnce(&mut Catalog)) {
         // Under the lock, so that a client that finds a record also finds its slot.
-        let mut catalog = self.catalog.write().unwrap_or_else(PoisonError::into_inner);
+        let mut catalog = self.catalog.write();
         change(&mut catalog);
         for &id in &ids {
             if let Some((record, _)) = catalog.records.get(&id) {
@@ -114,7 +113,7 @@ impl Host {
             return slot;
         }
         let slot = Slot::new(&self.site, id);
-        self.slots.write().unwrap_or_else(PoisonError::into_inner).insert(id, Arc::clone(&slot));
+        self.slots.write().insert(id, Arc::clone(&slot));
         let own = NodeId(self.site.identity.member_id);
         let founders =
             match founders.is_voter(own) && is_from_before_force(founders, &self.site.identity, &self.former_members) {
@@ -145,7 +144,7 @@ impl Host {
                     host.site.sleep(AGAIN).await;
                     let is_removed = slot.shared().is_removed;
                     if is_removed {
-                        host.site.work(Urgency::Later, move || lock(&slot.files).delete()); // what the attempt has left
+                        host.site.work(Urgency::Later, move || slot.files.lock().delete()); // what the attempt has left
                     } else {
                         host.create_replica(slot, founders, is_restored, true);
                     }
@@ -160,7 +159,7 @@ impl Host {
         founders: Option<&Arc<Configuration>>,
         is_restored: bool,
     ) -> Result<Note, OpenError> {
-        let files = lock(&slot.files);
+        let files = slot.files.lock();
         let Some(founders) = founders else { return Ok(files.create_empty().map(|()| Note::empty())?) };
         match files.read_note() {
             Some(note) if note.meta.position == FIRST_STATE => Ok(note),
@@ -179,7 +178,7 @@ impl Host {
         let mut shared = slot.shared();
         if shared.is_removed {
             drop(shared);
-            return lock(&slot.files).delete();
+            return slot.files.lock().delete();
         }
         // Under the lock, so that an order to remove it comes after this one.
         shared.is_created = true;
@@ -190,7 +189,7 @@ impl Host {
     }
 
     fn remove_replica(&self, id: u64) {
-        let Some(slot) = self.slots.write().unwrap_or_else(PoisonError::into_inner).remove(&id) else { return };
+        let Some(slot) = self.slots.write().remove(&id) else { return };
         tracing::info!(tenant = slot.name(), "removing a tenant's data");
         slot.set_record(None);
         let mut shared = slot.shared();

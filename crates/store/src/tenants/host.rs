@@ -3,8 +3,8 @@
 use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
 use std::time::Duration;
 
 use kontiki_engine::{Engine, Event, GroupStart, Inbox, Orders, Timings};
@@ -12,6 +12,7 @@ use kontiki_health::duty::Tracker;
 use kontiki_log::Log;
 use kontiki_raft::planted::planted;
 use kontiki_raft::{Configuration, GroupId, Incarnation, Index, NodeId};
+use kontiki_sync::{Mutex, RwLock, RwLockReadGuard};
 use kontiki_world::data_dir::sync_inherited_names;
 use kontiki_world::{DirectoryLock, OpenMode, before};
 use tokio::sync::watch;
@@ -30,7 +31,6 @@ use crate::catalog::{Catalog, DIRECTORY, Record, State};
 use crate::data_dir::{Identity, StateDir, log_identity};
 use crate::environment::Surroundings;
 use crate::error::{StartError, StoreError};
-use crate::link::lock;
 use crate::mailbox::Request;
 use crate::store::{SpaceWaits, Store};
 use crate::upkeep::Task;
@@ -382,11 +382,11 @@ impl Host {
     }
 
     pub(super) fn catalog(&self) -> RwLockReadGuard<'_, Catalog> {
-        self.catalog.read().unwrap_or_else(PoisonError::into_inner)
+        self.catalog.read()
     }
 
     pub(super) fn slots(&self) -> RwLockReadGuard<'_, BTreeMap<u64, Arc<Slot>>> {
-        self.slots.read().unwrap_or_else(PoisonError::into_inner)
+        self.slots.read()
     }
 
     pub(super) fn slot(&self, id: u64) -> Option<Arc<Slot>> {
@@ -555,7 +555,7 @@ impl Host {
         let (own, members) = (self.site.identity.member_id, Arc::clone(&self.roster.borrow().configuration));
         let mut figures = Figures {
             log_bytes: self.site.timings.log_bytes.load(Relaxed),
-            memory_bytes: lock(&self.active).values().map(|slot| self.memory_of(&slot.shared())).sum(),
+            memory_bytes: self.active.lock().values().map(|slot| self.memory_of(&slot.shared())).sum(),
             memory_bytes_max: self.site.memory_bytes_max.load(Relaxed),
             requests: self.requests.load(Relaxed),
             ..Figures::default()

@@ -9,7 +9,6 @@ use kontiki_raft::planted::planted;
 use super::host::Host;
 use super::slot::{Shared, Slot};
 use crate::bug;
-use crate::link::lock;
 
 /// A lease can end this much later than in the default tenant.
 const ROUND: Duration = Duration::from_millis(100);
@@ -28,7 +27,7 @@ impl Host {
         for round in 1_u64.. {
             self.site.sleep(ROUND).await;
             let now = self.site.now();
-            let active: Vec<Arc<Slot>> = lock(&self.active).values().cloned().collect();
+            let active: Vec<Arc<Slot>> = self.active.lock().values().cloned().collect();
             let memory: u64 = active.iter().map(|slot| self.look_at(slot, now)).sum();
             self.free_memory(active, memory.saturating_sub(self.site.memory_bytes_max.load(Relaxed)));
             if now >= erase_at && self.site.must_erase.swap(false, Relaxed) && !planted(bug::TENANT_STAYS_IN_LOG) {

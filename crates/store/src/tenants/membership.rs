@@ -17,7 +17,6 @@ use super::host::Host;
 use super::slot::Slot;
 use crate::catalog::Key;
 use crate::data_dir::Identity;
-use crate::link::lock;
 use crate::mailbox::Request;
 
 /// The time between two looks at the groups, and the same while some of them change.
@@ -99,7 +98,7 @@ impl Host {
             let now = (members, self.catalog().leaving.clone());
             if last.as_ref() != Some(&now) {
                 let all: Vec<u64> = self.slots().keys().copied().collect();
-                lock(&self.site.unsettled).extend(all);
+                self.site.unsettled.lock().extend(all);
             }
             let (members, leaving) = last.insert(now);
             let pause = if self.change_members(members, leaving) { LOOK_SOON } else { LOOK_EVERY };
@@ -112,7 +111,7 @@ impl Host {
 
     /// Begins the next step in the groups that this member leads. True if any of them is changing.
     fn change_members(&self, roster: &Roster, leaving: &BTreeSet<u64>) -> bool {
-        let (own, unsettled) = (NodeId(self.site.identity.member_id), std::mem::take(&mut *lock(&self.site.unsettled)));
+        let (own, unsettled) = (NodeId(self.site.identity.member_id), std::mem::take(&mut *self.site.unsettled.lock()));
         let (mut changing, mut has_asked, mut left) = (0, false, Vec::new());
         let mut has_settled = false;
         for slot in unsettled.into_iter().filter_map(|id| self.slot(id)) {
@@ -150,7 +149,7 @@ impl Host {
             }
         }
         self.note_moving(left.len(), has_settled);
-        lock(&self.site.unsettled).extend(left);
+        self.site.unsettled.lock().extend(left);
         if has_asked {
             self.wake_engine();
         }

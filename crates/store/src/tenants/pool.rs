@@ -1,12 +1,12 @@
 //! A queue of work for a limited number of background threads.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 
+use kontiki_sync::Mutex;
 use kontiki_world::DirectoryLock;
 
 use crate::environment::Work;
-use crate::link::lock;
 
 /// Runs work on a thread that may block.
 pub type Background = Arc<dyn Fn(Work) + Send + Sync>;
@@ -41,7 +41,7 @@ impl Pool {
 
     /// In a simulation the work can run within this call, so the caller must hold no lock.
     pub fn add(self: &Arc<Pool>, urgency: Urgency, work: Work) {
-        let mut queue = lock(&self.queue);
+        let mut queue = self.queue.lock();
         match urgency {
             Urgency::Now => queue.now.push_back(work),
             Urgency::Later => queue.later.push_back(work),
@@ -62,7 +62,7 @@ impl Pool {
     }
 
     fn next_work(&self) -> Option<Work> {
-        let mut queue = lock(&self.queue);
+        let mut queue = self.queue.lock();
         let work = queue.now.pop_front().or_else(|| queue.later.pop_front());
         queue.running -= usize::from(work.is_none());
         work

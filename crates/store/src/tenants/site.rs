@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use kontiki_engine::{Settings, Timings};
 use kontiki_kv::Options as KvOptions;
 use kontiki_raft::GroupId;
+use kontiki_sync::Mutex;
 
 use super::files::Files;
 use super::open_tenant::Observer;
@@ -17,7 +18,6 @@ pub(super) use super::pool::Urgency;
 use crate::auth;
 use crate::data_dir::{Identity, StateDir};
 use crate::environment::Surroundings;
-use crate::link::lock;
 use crate::mailbox::Request;
 use crate::options::{Options, Upkeep};
 use crate::upkeep::Task;
@@ -170,7 +170,7 @@ impl Site {
 
     /// Reserves a time at which an idle tenant may save and close its state.
     pub fn turn_to_close(&self, now: Duration) -> Duration {
-        let mut last_turn = lock(&self.last_turn);
+        let mut last_turn = self.last_turn.lock();
         *last_turn = now.max(*last_turn + CLOSE_EVERY);
         *last_turn
     }

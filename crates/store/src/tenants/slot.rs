@@ -4,11 +4,12 @@
 use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use kontiki_engine::StateMachine;
 use kontiki_raft::{Configuration, GroupId, NodeId};
+use kontiki_sync::{Mutex, MutexGuard};
 use kontiki_transport::PeerStatistics;
 use kontiki_world::before;
 use tokio::sync::{Notify, watch};
@@ -24,7 +25,7 @@ use crate::catalog::{DIRECTORY, Limits, Record};
 use crate::data_dir::{HistoryId, Identity, LineageName};
 use crate::environment::Peers;
 use crate::error::StoreError;
-use crate::link::{Link, lock};
+use crate::link::Link;
 use crate::machine::{MachineOptions, StoreMachine};
 use crate::mailbox::{Mailbox, Request};
 use crate::options::{AutoCompaction, MembershipOptions, Upkeep};
@@ -156,7 +157,7 @@ impl Slot {
     }
 
     pub fn shared(&self) -> MutexGuard<'_, Shared> {
-        lock(&self.shared)
+        self.shared.lock()
     }
 
     /// The name for the log.

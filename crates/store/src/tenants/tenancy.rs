@@ -2,11 +2,12 @@
 
 use std::any::Any;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use kontiki_engine::{Event, Inbox, Runtime, Workers};
 use kontiki_raft::{Configuration, GroupId, NodeId};
+use kontiki_sync::Mutex;
 use kontiki_transport::{Frame, Received, Transport};
 use kontiki_world::DirectoryLock;
 use tokio::sync::watch;
@@ -20,7 +21,6 @@ use super::site::{COMPARED_AFTER, IDLE_TIMEOUT_MS_DEFAULT, MEMORY_BYTES_DEFAULT,
 use crate::bootstrap;
 use crate::entry::GROUP;
 use crate::error::{StartError, StopReason, StoreError};
-use crate::link::lock;
 use crate::mailbox::Request;
 use crate::store::{Pending, SpaceWaits, Store, Tenancy};
 use crate::upkeep::Task;
@@ -258,7 +258,7 @@ impl Member {
         engine.use_workers(Workers::for_this_machine().with_parallel_checkpoints());
         let runtime = Runtime::start_with(engine, inbox, send, clock, timings, failed)
             .map_err(|source| StartError::Io { action: "start threads for", path: host.site.dir.clone(), source })?;
-        *lock(&self.running) = Some(Running { waits, runtime, tasks: tasks.into_iter().map(tokio::spawn).collect() });
+        *self.running.lock() = Some(Running { waits, runtime, tasks: tasks.into_iter().map(tokio::spawn).collect() });
         // Under the lock, so that `set_strict` either comes before this or finds the host.
         self.host.send_modify(|running| {
             host.is_strict.store(self.is_strict.load(Relaxed), Relaxed);
@@ -287,7 +287,7 @@ impl Tenancy for Member {
 
     fn stop(&self) -> Pending<'_, ()> {
         Box::pin(async move {
-            let (host, running) = (self.host.borrow().clone(), lock(&self.running).take());
+            let (host, running) = (self.host.borrow().clone(), self.running.lock().take());
             let (Some(host), Some(Running { waits, runtime, tasks })) = (host, running) else { return };
             let site = &host.site;
             if self.transport.statistics().values().any(|peer| peer.connected) {

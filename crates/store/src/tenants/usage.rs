@@ -9,7 +9,6 @@ use super::backup_age::{BackupAge, BackupSurvey, Position};
 use super::host::Host;
 use super::slot::{Replica, Slot};
 use crate::catalog::{Record, State};
-use crate::link::lock;
 use crate::status::HistogramSnapshot;
 
 /// One tenant, as this member has it.
@@ -112,7 +111,7 @@ impl Host {
     /// The state of the disk with the tenants' log, as the engine has last reported it to the open tenants.
     #[must_use]
     pub fn disk_condition(&self) -> DiskCondition {
-        let active: Vec<Arc<Slot>> = lock(&self.active).values().cloned().collect();
+        let active: Vec<Arc<Slot>> = self.active.lock().values().cloned().collect();
         let mut condition = DiskCondition::default();
         for slot in active {
             let link = slot.shared().session.as_ref().map(|session| Arc::clone(&session.store.0.link));

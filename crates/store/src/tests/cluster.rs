@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::pin::pin;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
@@ -12,6 +12,7 @@ use kontiki_engine::{CheckpointJob, Event, Inbox, Outbox, PartJob, Scrub};
 use kontiki_kv::{Command, PutRequest};
 use kontiki_log::{ReserveJob, WriteJob};
 use kontiki_raft::{Body, Configuration, GroupId, NodeId};
+use kontiki_sync::Mutex;
 use kontiki_transport::{Frame, PeerStatistics, Received};
 use kontiki_world::{Clock, SeededEntropy, SimDisk, Sleep};
 
@@ -34,13 +35,13 @@ pub struct TestClock(Arc<Mutex<Duration>>);
 
 impl TestClock {
     pub fn pass(&self, time: Duration) {
-        *self.0.lock().unwrap() += time;
+        *self.0.lock() += time;
     }
 }
 
 impl Clock for TestClock {
     fn now(&self) -> Duration {
-        *self.0.lock().unwrap()
+        *self.0.lock()
     }
 
     fn sleep_until(&self, at: Duration) -> Sleep {
@@ -69,21 +70,21 @@ impl TestPeers {
     /// Connects the member to another one, for this long already. None breaks the connection.
     pub fn connect(&self, id: u64, time: Option<Duration>) {
         let peer = PeerStatistics { connected: time.is_some(), connected_for: time, ..PeerStatistics::default() };
-        self.statistics.lock().unwrap().insert(NodeId(id), peer);
+        self.statistics.lock().insert(NodeId(id), peer);
     }
 }
 
 impl Peers for TestPeers {
     fn statistics(&self) -> BTreeMap<NodeId, PeerStatistics> {
-        self.statistics.lock().unwrap().clone()
+        self.statistics.lock().clone()
     }
 
     fn set_members(&self, others: Vec<(NodeId, Vec<String>)>, removed: BTreeSet<NodeId>) {
-        self.called.lock().unwrap().push((others, removed));
+        self.called.lock().push((others, removed));
     }
 
     fn shutdown(&self) {
-        *self.closed.lock().unwrap() = true;
+        *self.closed.lock() = true;
     }
 }
 

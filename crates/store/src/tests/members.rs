@@ -93,7 +93,7 @@ async fn a_member_is_removed_everywhere_and_told_so() {
     assert_eq!((changed.member, changed.members.len()), (None, 2));
     cluster.pass(Duration::from_millis(200)).await;
     for id in [leader, through] {
-        let (others, removed) = cluster.peers(id).called.lock().unwrap().last().unwrap().clone();
+        let (others, removed) = cluster.peers(id).called.lock().last().unwrap().clone();
         assert!(others.iter().all(|(other, _)| other.0 != gone) && others.len() == 1, "{others:?}");
         assert_eq!(removed, [NodeId(gone)].into());
     }

@@ -160,9 +160,9 @@ async fn a_stopped_store_refuses_everything_at_once() {
         async move { store.propose(put("k", "v")).await }
     });
     tokio::task::yield_now().await;
-    assert!(!*cluster.peers(1).closed.lock().unwrap());
+    assert!(!*cluster.peers(1).closed.lock());
     store.stop().await;
-    assert!(*cluster.peers(1).closed.lock().unwrap());
+    assert!(*cluster.peers(1).closed.lock());
     assert_eq!(waiting.await.unwrap(), Err(StoreError::Stopped));
     assert_eq!(store.propose(put("k", "v")).await, Err(StoreError::Stopped));
     assert_eq!(store.read_barrier().await, Err(StoreError::Stopped));

@@ -132,7 +132,7 @@ async fn the_traffic_with_a_peer_is_reported_in_seconds() {
     };
     peer.rtt_counts[1] = 9;
     let bounds = peer.rtt_counts.len() - 1;
-    cluster.peers(1).statistics.lock().unwrap().insert(NodeId(7), peer);
+    cluster.peers(1).statistics.lock().insert(NodeId(7), peer);
     let peers = cluster.store(1).statistics().peers;
     let [seen] = &peers[..] else { panic!("{peers:?}") };
     assert_eq!((seen.id, seen.connected, seen.rtt_seconds, seen.rtt.sum), (7, true, Some(2.5), 7.0));

@@ -158,7 +158,7 @@ async fn history_is_kept_for_a_period() {
 async fn connections_follow_the_members_at_their_newest_addresses() {
     let mut cluster = Cluster::of(3).await;
     let address = |id: u64| vec![format!("peer{id}:2380")];
-    let called = |cluster: &Cluster| cluster.peers(1).called.lock().unwrap().clone();
+    let called = |cluster: &Cluster| cluster.peers(1).called.lock().clone();
     let first = called(&cluster).last().unwrap().clone();
     assert_eq!(first, (vec![(NodeId(2), address(2)), (NodeId(3), address(3))], Default::default()));
     let calls = called(&cluster).len();

@@ -5,9 +5,10 @@
 //! Of a revision with very many events, such as a large deletion, a watch reads only its own.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use kontiki_kv::{Failure, OperationError, Reader};
+use kontiki_sync::{Mutex, MutexGuard};
 
 use super::queue::weight;
 use super::span::Span;
@@ -128,7 +129,7 @@ pub struct History {
 
 impl History {
     fn pages(&self) -> MutexGuard<'_, VecDeque<Arc<Page>>> {
-        self.pages.lock().unwrap_or_else(PoisonError::into_inner)
+        self.pages.lock()
     }
 
     /// The next events for a watch, beginning at a revision. At most one page is read from the storage, but a watch

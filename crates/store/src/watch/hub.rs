@@ -1,12 +1,13 @@
 //! The hub, which gives the events of the state machine to the streams.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use kontiki_kv::{Event, Reader};
 use kontiki_raft::planted::planted;
+use kontiki_sync::{Mutex, MutexGuard};
 use kontiki_world::Clock;
 use tokio::sync::Notify;
 
@@ -143,11 +144,11 @@ impl Hub {
     }
 
     fn distributor(&self) -> MutexGuard<'_, Distributor> {
-        self.distributor.lock().unwrap_or_else(PoisonError::into_inner)
+        self.distributor.lock()
     }
 
     fn inbound(&self) -> MutexGuard<'_, Inbound> {
-        self.inbound.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inbound.lock()
     }
 
     /// Publishes the events of a revision. After the last one of a batch, [`Hub::wake`] must be called.
@@ -368,7 +369,7 @@ impl Distributor {
 
     /// Takes the published events, and returns their last revision. Earlier events must already be distributed.
     fn take(&mut self, inbound: &Mutex<Inbound>) -> i64 {
-        let mut inbound = inbound.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut inbound = inbound.lock();
         inbound.events = 0;
         inbound.bytes = 0;
         std::mem::swap(&mut self.taken, &mut inbound.revisions);

@@ -2,9 +2,10 @@
 //! storage, which has all events.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use kontiki_sync::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use super::{SharedEvent, WatchBounds, WatchFilter, WatchKind, WatchResponse};
@@ -110,7 +111,7 @@ impl Queue {
     }
 
     fn waiting(&self) -> MutexGuard<'_, Waiting> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        self.waiting.lock()
     }
 
     /// Waits until something is added.

@@ -198,13 +198,13 @@ async fn an_owner_that_reads_the_history_gets_each_revision_once() {
     (0..5).for_each(|_| world.put());
     world.watch(2);
     assert_eq!(world.stream.next().await.kind, WatchKind::Created);
-    let seen = std::sync::Mutex::new(Vec::new());
+    let seen = kontiki_sync::Mutex::new(Vec::new());
     world.stream.request_progress();
     let response = world.stream.next_or_read(|reader, first| {
-        reader.visit_events(first..=first + 1, usize::MAX, 4, |event| seen.lock().unwrap().push(event.kv.mod_revision))
+        reader.visit_events(first..=first + 1, usize::MAX, 4, |event| seen.lock().push(event.kv.mod_revision))
     });
     assert_eq!(response.await.kind, WatchKind::Progress);
-    assert_eq!(*seen.lock().unwrap(), [2, 3, 4, 5, 6]);
+    assert_eq!(*seen.lock(), [2, 3, 4, 5, 6]);
     world.put();
     assert_eq!(world.until_progress().await, (vec![7], 7));
 }

@@ -1,7 +1,7 @@
 //! Reaches all stores from a program that only knows some endpoints.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use kontiki_shards::rescue::{Step, Survey};
@@ -9,6 +9,7 @@ use kontiki_shards::{
     ClusterStatus, Error, ExtendedRequest, ExtendedResponse, Placement, Request, Response, Service, Standing, StoreId,
     StoreInfo, StoreState,
 };
+use kontiki_sync::{Mutex, MutexGuard};
 use kontiki_tls::Connector;
 use tokio::time::Instant;
 
@@ -128,7 +129,7 @@ impl Remote {
     }
 
     fn known(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        self.known.lock()
     }
 
     /// Goes on to the next address only while the request has certainly not arrived.

@@ -1,11 +1,12 @@
 //! One connection for each address, opened when it is needed.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki_shards::{Error, ExtendedRequest, ExtendedResponse, Operation, Request, Response};
+use kontiki_sync::Mutex;
 use kontiki_tls::Connector;
 use tokio::time::{Instant, timeout};
 
@@ -40,7 +41,7 @@ impl Pool {
 
     /// Lets the next call to an address open a new connection.
     pub(super) fn forget(&self, address: &Address) {
-        self.attempts.lock().unwrap_or_else(PoisonError::into_inner).remove(address);
+        self.attempts.lock().remove(address);
     }
 
     /// Sends a request once. The inner result is the one of the store.
@@ -94,7 +95,7 @@ impl Pool {
     pub(super) async fn connection(&self, address: &Address) -> Result<Connection, String> {
         let asked = Instant::now();
         let slot = {
-            let mut attempts = self.attempts.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut attempts = self.attempts.lock();
             Arc::clone(attempts.entry(address.clone()).or_default())
         };
         let mut attempt = slot.lock().await;

@@ -23,7 +23,7 @@ struct Rig {
 fn rig() -> Rig {
     let news: Arc<Mutex<Vec<Received>>> = Arc::default();
     let delivered = news.clone();
-    let reporter = Arc::new(Reporter::new(Arc::new(move |batch| lock(&delivered).extend(batch))));
+    let reporter = Arc::new(Reporter::new(Arc::new(move |batch| delivered.lock().extend(batch))));
     let peer = Peer::new(PEER, vec!["a:1".to_owned()], &Options::default(), reporter);
     Rig { peer, news }
 }
@@ -46,7 +46,7 @@ fn ack() -> Frame {
 impl Rig {
     /// What was delivered since the last call.
     fn news(&self) -> Vec<Received> {
-        std::mem::take(&mut *lock(&self.news))
+        std::mem::take(&mut *self.news.lock())
     }
 
     /// A connection to the peer's process with this boot number.

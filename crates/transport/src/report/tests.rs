@@ -32,23 +32,23 @@ async fn frames_are_handled_after_they_were_delivered() {
         reporter.tend().await; // nobody handles anything yet
         let handles = |name: &'static str| {
             let order = order.clone();
-            Tend { turn: Box::new(move || order.lock().unwrap().push(name)), gathers: Box::new(move || gathers) }
+            Tend { turn: Box::new(move || order.lock().push(name)), gathers: Box::new(move || gathers) }
         };
         reporter.tend_with(handles("first"));
         reporter.tend_with(handles("second"));
         let others = order.clone();
-        let task = tokio::spawn(async move { others.lock().unwrap().push("another task") });
+        let task = tokio::spawn(async move { others.lock().push("another task") });
         reporter.tend().await;
         task.await.unwrap();
         let expected = if gathers { ["another task", "first"] } else { ["first", "another task"] };
-        assert_eq!(*order.lock().unwrap(), expected);
+        assert_eq!(*order.lock(), expected);
     }
 }
 
 #[test]
 fn a_warning_is_repeated_after_ten_seconds() {
     let (limit, second) = (WarnLimit::default(), Duration::from_secs(1));
-    let last = |ago| *lock(&limit.0) = Instant::now().checked_sub(ago);
+    let last = |ago| *limit.0.lock() = Instant::now().checked_sub(ago);
     assert!(limit.is_due() && !limit.is_due());
     limit.reset();
     assert!(limit.is_due() && !limit.is_due());

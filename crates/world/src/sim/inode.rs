@@ -1,6 +1,6 @@
 //! A simulated file: its current content, its durable content, and the unsynced writes between them.
 
-use std::sync::Mutex;
+use kontiki_sync::Mutex;
 
 use super::content::Content;
 use crate::entropy::Random;

@@ -3,38 +3,38 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::{SimDisk, State, lock, not_found, split};
+use super::{SimDisk, State, not_found, split};
 
 impl SimDisk {
     /// Lets the power fail after this many more changes to files and names. From then on, all changes fail until
     /// [`SimDisk::crash`] is called.
     pub fn lose_power_after(&self, changes: u64) {
-        lock(&self.state).changes_left = Some(changes);
+        self.state.lock().changes_left = Some(changes);
     }
 
     /// Lets the power fail right after the next removal of a file from this directory. Chance seldom hits that moment.
     pub fn lose_power_after_removal(&self, dir: &Path) {
-        lock(&self.state).fatal_removal = Some(dir.to_owned());
+        self.state.lock().fatal_removal = Some(dir.to_owned());
     }
 
     /// True if the power has failed. The caller should then call [`SimDisk::crash`].
     #[must_use]
     pub fn has_lost_power(&self) -> bool {
-        lock(&self.state).power_failed
+        self.state.lock().power_failed
     }
 
     /// Cancels a power failure, even if it has occurred. Nothing is lost.
     pub fn keep_power(&self) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         (state.changes_left, state.fatal_removal, state.power_failed) = (None, None, false);
     }
 
     /// Makes the data in all matching files durable, as if each had been synced.
     pub fn settle(&self, fits: impl Fn(&Path) -> bool) {
-        let state = lock(&self.state);
+        let state = self.state.lock();
         for (dir, directory) in &state.directories {
             for (_, inode) in directory.seen.iter().filter(|(name, _)| fits(&dir.join(name))) {
-                lock(&inode.body).sync();
+                inode.body.lock().sync();
             }
         }
     }
@@ -42,9 +42,9 @@ impl SimDisk {
     /// The paths of all files with their lengths, sorted.
     #[must_use]
     pub fn files(&self) -> Vec<(PathBuf, u64)> {
-        let state = lock(&self.state);
+        let state = self.state.lock();
         let named = state.directories.iter().flat_map(|(dir, directory)| {
-            directory.seen.iter().map(move |(name, inode)| (dir.join(name), lock(&inode.body).seen.len()))
+            directory.seen.iter().map(move |(name, inode)| (dir.join(name), inode.body.lock().seen.len()))
         });
         named.collect()
     }
@@ -55,9 +55,9 @@ impl SimDisk {
     /// `NotFound` if there is no such file.
     pub fn rot(&self, path: &Path, offset: u64, bits: u8) -> io::Result<()> {
         let (dir, name) = split(path)?;
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let inode = state.directory(dir)?.seen.get(&name).ok_or_else(|| not_found(path))?;
-        let mut body = lock(&inode.body);
+        let mut body = inode.body.lock();
         let body = &mut *body;
         for content in [&mut body.seen, &mut body.durable] {
             if offset < content.len() {
@@ -73,11 +73,11 @@ impl SimDisk {
     #[must_use]
     pub fn is_blank(&self, path: &Path, offset: u64, length: usize) -> bool {
         let Ok((dir, name)) = split(path) else { return true };
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let Ok(directory) = state.directory(dir) else { return true };
         let Some(inode) = directory.seen.get(&name) else { return true };
         let mut bytes = vec![0; length];
-        lock(&inode.body).seen.read(&mut bytes, offset);
+        inode.body.lock().seen.read(&mut bytes, offset);
         bytes.iter().all(|byte| *byte == 0)
     }
 }

@@ -57,9 +57,9 @@ impl std::fmt::Debug for Watch {
 impl Clock for Watch {
     fn now(&self) -> Duration {
         self.looks.fetch_add(1, SeqCst);
-        let taken = self.taken.lock().unwrap().take();
+        let taken = self.taken.lock().take();
         taken.into_iter().for_each(|taken| taken());
-        *self.time.lock().unwrap()
+        *self.time.lock()
     }
 
     fn sleep_until(&self, _: Duration) -> Sleep {
@@ -100,14 +100,14 @@ impl StateMachine for Machine {
     /// Called once in each turn with events or ticks.
     fn observe(&mut self, _: Progress) {
         let turn = {
-            let mut turns = self.0.turns.lock().unwrap();
+            let mut turns = self.0.turns.lock();
             turns.push(std::thread::current().id());
             turns.len()
         };
-        let hook = self.0.during.lock().unwrap().take();
+        let hook = self.0.during.lock().take();
         if let Some(mut hook) = hook {
             hook(turn);
-            *self.0.during.lock().unwrap() = Some(hook);
+            *self.0.during.lock() = Some(hook);
         }
     }
 
@@ -230,7 +230,7 @@ fn rig(tick: Duration) -> Rig {
     engine.add_group(start, None, Machine(watch.clone())).unwrap();
     let (inbox, timings, failed) = (Arc::<Inbox<Machine>>::default(), Arc::<Timings>::default(), Arc::default());
     let errors: Arc<Mutex<Vec<String>>> = Arc::clone(&failed);
-    let stopped = move |error: EngineError| errors.lock().unwrap().push(error.to_string());
+    let stopped = move |error: EngineError| errors.lock().push(error.to_string());
     let outbox = Box::new(Inline(inbox.clone()));
     inbox.install(Driver::new(engine, outbox, watch.clone(), timings.clone(), Box::new(stopped)));
     Rig { inbox, watch, timings, failed }
@@ -251,7 +251,7 @@ fn until(what: &str, mut done: impl FnMut() -> bool) {
 
 impl Rig {
     fn turns(&self) -> usize {
-        self.watch.turns.lock().unwrap().len()
+        self.watch.turns.lock().len()
     }
 
     fn looks(&self) -> u32 {
@@ -260,12 +260,12 @@ impl Rig {
 
     /// Calls this in each turn.
     fn during(&self, hook: impl FnMut(usize) + Send + 'static) {
-        *self.watch.during.lock().unwrap() = Some(Box::new(hook));
+        *self.watch.during.lock() = Some(Box::new(hook));
     }
 
     /// Calls this when the next turn has taken its events.
     fn taken(&self, hook: impl FnOnce() + Send + 'static) {
-        *self.watch.taken.lock().unwrap() = Some(Box::new(hook));
+        *self.watch.taken.lock() = Some(Box::new(hook));
     }
 
     /// Starts the engine's thread, and waits until it sleeps.
@@ -339,7 +339,7 @@ fn a_thread_with_other_work_runs_four_turns_in_a_row() {
             engine = Some(rig.start());
         }
         until("all turns are run", || rig.turns() == 10);
-        let (own, turns) = (std::thread::current().id(), rig.watch.turns.lock().unwrap().clone());
+        let (own, turns) = (std::thread::current().id(), rig.watch.turns.lock().clone());
         assert!(turns[..4].iter().all(|thread| *thread == own) && !turns[4..].contains(&own), "{turns:?}");
         rig.inbox.close();
         engine.unwrap().join().unwrap();
@@ -350,7 +350,7 @@ fn a_thread_with_other_work_runs_four_turns_in_a_row() {
 fn what_one_turn_cannot_finish_is_continued_without_an_event() {
     let rig = rig(TICK);
     while !rig.watch.leads.load(SeqCst) {
-        *rig.watch.time.lock().unwrap() += TICK;
+        *rig.watch.time.lock() += TICK;
         rig.inbox.post_and_turn(event());
         assert!(rig.turns() < 1_000, "a single member elects itself");
     }
@@ -386,7 +386,7 @@ fn a_posted_event_wakes_the_engines_thread() {
         rig.rests();
     }
     assert!(rig.inbox.post_and_turn(event()));
-    let turns = rig.watch.turns.lock().unwrap().clone();
+    let turns = rig.watch.turns.lock().clone();
     assert_eq!(turns, [[engine.thread().id()].repeat(3), vec![std::thread::current().id()]].concat());
     rig.inbox.close();
     engine.join().unwrap();
@@ -398,7 +398,7 @@ fn time_passes_without_events() {
     let engine = rig.start();
     assert_eq!(rig.watch.ticks.load(SeqCst), 0, "no tick is due");
     for ticks in 1..=3 {
-        *rig.watch.time.lock().unwrap() += TICK;
+        *rig.watch.time.lock() += TICK;
         until("a tick", || rig.watch.ticks.load(SeqCst) == ticks);
     }
     rig.inbox.close();
@@ -413,14 +413,14 @@ fn the_engines_thread_follows_when_another_one_has_finished() {
     let (inbox, watch) = (rig.inbox.clone(), rig.watch.clone());
     rig.during(move |turn| {
         if turn == 1 {
-            *watch.time.lock().unwrap() += TICK;
+            *watch.time.lock() += TICK;
             until("the engine's thread waits", || inbox.lock().overdue);
         }
     });
     rig.inbox.post_and_turn(event());
     until("the tick", || rig.watch.ticks.load(SeqCst) == 1);
     // A turn is counted after its tick.
-    until("a turn of the engine's thread", || rig.watch.turns.lock().unwrap().last() == Some(&engine.thread().id()));
+    until("a turn of the engine's thread", || rig.watch.turns.lock().last() == Some(&engine.thread().id()));
     rig.inbox.close();
     engine.join().unwrap();
 }
@@ -444,7 +444,7 @@ fn closing_ends_the_engine_after_the_present_turn() {
         }
         until("the engine's thread ends", || engine.is_finished());
         assert!(rig.watch.gone.load(SeqCst), "the engine is dropped");
-        assert_eq!((rig.turns(), rig.failed.lock().unwrap().len()), (usize::from(busy), 0));
+        assert_eq!((rig.turns(), rig.failed.lock().len()), (usize::from(busy), 0));
     }
 }
 
@@ -473,11 +473,11 @@ fn an_error_stops_the_engine_and_is_reported_with_its_real_reason() {
         let begun = Instant::now();
         assert!(rig.inbox.post_and_turn(Event::LogWritten(Err(found))));
         assert!(begun.elapsed() < Duration::from_secs(30));
-        let failed = rig.failed.lock().unwrap().clone();
+        let failed = rig.failed.lock().clone();
         assert!(failed.len() == 1 && failed[0].contains(reason), "{failed:?}");
         assert!(!rig.inbox.post(event()));
         rig.inbox.turn();
-        assert_eq!((rig.turns(), rig.failed.lock().unwrap().len()), (0, 1));
+        assert_eq!((rig.turns(), rig.failed.lock().len()), (0, 1));
     }
 }
 

@@ -1,7 +1,5 @@
 //! Deletes very many keys with a range tombstone, without visiting them.
 
-use kontiki_checksummed_file::lock::{read, write};
-
 use super::RevisionWriter;
 use crate::error::KvError;
 use crate::memory::range_tombstone::RangeTombstone;
@@ -33,7 +31,7 @@ impl RevisionWriter<'_> {
         let prev_kvs = if request.prev_kv { self.deleted_values(&tombstone)? } else { Vec::new() };
 
         self.state.fences.clear(&request.range.key, census, self.main);
-        write(&self.state.view.active).push_range_tombstone(tombstone.clone());
+        self.state.view.active.write().push_range_tombstone(tombstone.clone());
         self.recorder.range_tombstone(tombstone);
         self.sub = next_sub;
         Ok(Some(DeleteRangeReply { deleted, prev_kvs }))
@@ -41,7 +39,7 @@ impl RevisionWriter<'_> {
 
     /// True if this revision has changed keys in the range, so that they are not those of the previous revision.
     fn has_changed_within(&self, range: &RangeTombstone) -> bool {
-        let memtable = read(&self.state.view.active);
+        let memtable = self.state.view.active.read();
         let has_version = memtable.since((self.main, 0)).any(|version| range.covers(memtable.prefix(version)));
         let earlier = &self.recorder.range_tombstones;
         has_version || earlier.iter().any(|earlier| earlier.overlaps(&range.from, range.to.as_deref()))

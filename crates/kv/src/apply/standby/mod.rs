@@ -9,8 +9,6 @@ mod tests;
 
 use std::sync::Arc;
 
-use kontiki_checksummed_file::lock::write;
-
 use crate::apply::auth::{self, Proposer};
 use crate::apply::lease;
 use crate::apply::state::{STANDBY_ROW, State};
@@ -92,7 +90,7 @@ impl State {
         let words = [index, self.revision as u64, self.compacted as u64, u64::from(result.is_ok()), checksum];
         match &mut self.digest {
             Some(digest) => digest.words(words),
-            None => write(&self.view.active).digest_backlog.words(words),
+            None => self.view.active.write().digest_backlog.words(words),
         }
         Ok(StandbyOutcome { result, revision: self.revision, events, record: self.standby.clone() })
     }

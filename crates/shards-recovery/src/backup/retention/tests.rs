@@ -5,12 +5,13 @@
 use std::collections::BTreeMap;
 use std::io::{Cursor, Read};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use kontiki_backups::Host;
 use kontiki_backups::destination::{Destination, DestinationError, Listing};
 use kontiki_shards::backup::{Layer, Manifest};
 use kontiki_shards::{RangeId, Span};
+use kontiki_sync::Mutex;
 use kontiki_world::Random;
 
 use super::*;
@@ -35,7 +36,7 @@ fn failure(text: &str) -> DestinationError {
 
 impl Memory {
     fn count_operation(&self) -> Result<(), DestinationError> {
-        let mut fails_after = self.fails_after.lock().unwrap();
+        let mut fails_after = self.fails_after.lock();
         let is_due = *fails_after == Some(0);
         *fails_after = fails_after.and_then(|left| left.checked_sub(1));
         if is_due { Err(failure("injected error")) } else { Ok(()) }
@@ -45,7 +46,7 @@ impl Memory {
 impl Destination for Memory {
     fn list(&self, folder: &str) -> Result<Listing, DestinationError> {
         self.count_operation()?;
-        let files = self.files.lock().unwrap();
+        let files = self.files.lock();
         let inside = files.iter().filter_map(|(path, bytes)| Some((path.strip_prefix(folder)?, bytes.len() as u64)));
         Ok(Listing { files: inside.map(|(name, length)| (name.to_owned(), length)).collect(), ..Listing::default() })
     }
@@ -53,19 +54,19 @@ impl Destination for Memory {
     fn write_stream(&self, path: &str, from: &mut dyn Read, _: u64) -> Result<(), DestinationError> {
         let mut bytes = Vec::new();
         from.read_to_end(&mut bytes).unwrap();
-        self.files.lock().unwrap().insert(path.to_owned(), bytes);
+        self.files.lock().insert(path.to_owned(), bytes);
         Ok(())
     }
 
     fn read(&self, path: &str) -> Result<Box<dyn Read + '_>, DestinationError> {
         self.count_operation()?;
-        let bytes = self.files.lock().unwrap().get(path).cloned().ok_or_else(|| failure("no such file"))?;
+        let bytes = self.files.lock().get(path).cloned().ok_or_else(|| failure("no such file"))?;
         Ok(Box::new(Cursor::new(bytes)))
     }
 
     fn remove(&self, path: &str) -> Result<(), DestinationError> {
         self.count_operation()?;
-        self.files.lock().unwrap().remove(path);
+        self.files.lock().remove(path);
         Ok(())
     }
 
@@ -162,9 +163,9 @@ impl History<'_> {
         let segments = self.repository.change_log().unwrap();
 
         let fails_after = self.random.one_in(3).then(|| self.random.below(12));
-        *self.memory.fails_after.lock().unwrap() = fails_after;
+        *self.memory.fails_after.lock() = fails_after;
         let outcome = apply(&self.repository, retention, scheduled);
-        *self.memory.fails_after.lock().unwrap() = None;
+        *self.memory.fails_after.lock() = None;
 
         let context = format!("seed {}, {retention:?}, {outcome:?}", self.seed);
         let kept = self.repository.backups().unwrap();

@@ -3,14 +3,14 @@
 //! A tenant has at most one job. While it runs, the tenant's state machine goes on answering the engine from the state
 //! before the job, but takes no further entries and begins no checkpoint.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_engine::{Committed, MachineError, StateMachine};
 use kontiki_raft::Index;
+use kontiki_sync::Mutex;
 
 use super::TenantMachine;
-use crate::link::lock;
 use crate::machine::apply::Finished;
 use crate::tenants::cpu::run_yielding;
 use crate::tenants::effort::{Breadth, is_short};
@@ -74,7 +74,7 @@ impl TenantMachine {
         let work = move || {
             let (finished, time) = run_yielding(move || clock.now(), || job.run());
             let breadth = finished.commands().filter_map(Breadth::of_command).max();
-            *lock(&result) = Some(JobResult { finished, time, breadth });
+            *result.lock() = Some(JobResult { finished, time, breadth });
             if let Some(slot) = slot.upgrade() {
                 slot.poke();
             }
@@ -91,7 +91,7 @@ impl TenantMachine {
         if now > began + STALL {
             open.leases_held_until = now + AFTER_STALL;
         }
-        let Some(JobResult { finished, time, breadth }) = lock(&running.result).take() else { return Ok(()) };
+        let Some(JobResult { finished, time, breadth }) = running.result.lock().take() else { return Ok(()) };
         open.running = None;
 
         // The tenant is charged before its clients get their responses and send more.

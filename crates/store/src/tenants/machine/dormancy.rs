@@ -14,7 +14,6 @@ use kontiki_raft::GroupId;
 
 use super::{Condition, Open, Opening, TenantMachine};
 use crate::catalog::DIRECTORY;
-use crate::link::lock;
 use crate::machine::receiving::Receiving;
 use crate::mailbox::Request;
 use crate::options::AutoCompaction;
@@ -56,7 +55,7 @@ impl TenantMachine {
 
     /// A tenant as the last process has left it. Only a state without a current note is opened.
     pub(in crate::tenants) fn recover(slot: &Arc<Slot>, active: Weak<Active>, log: &Log) -> TenantMachine {
-        let mut files = lock(&slot.files);
+        let mut files = slot.files.lock();
         if let Some(note) = files.read_note().filter(|note| !note.may_be_outdated(log, GroupId(slot.id))) {
             return TenantMachine::dormant(slot, active, note);
         }
@@ -93,9 +92,9 @@ impl TenantMachine {
     pub(super) fn set_active(&self, is_active: bool) {
         let Some(active) = self.active.upgrade() else { return };
         if is_active {
-            lock(&active).insert(self.slot.id, Arc::clone(&self.slot));
+            active.lock().insert(self.slot.id, Arc::clone(&self.slot));
         } else {
-            lock(&active).remove(&self.slot.id);
+            active.lock().remove(&self.slot.id);
         }
     }
 
@@ -113,7 +112,7 @@ impl TenantMachine {
         self.opening = Opening::UnderWay;
         let (slot, generation) = (Arc::clone(&self.slot), self.generation);
         self.slot.site.work(urgency, move || {
-            let mut files = lock(&slot.files);
+            let mut files = slot.files.lock();
             if files.generation == generation {
                 let opened = slot.open(&mut files);
                 let replaced = slot.shared().delivery.replace((generation, opened));
@@ -196,7 +195,7 @@ impl TenantMachine {
     fn adopt(&mut self, Opened { mut machine, session, close }: Opened) -> Result<(), MachineError> {
         let now = self.slot.site.now();
         for source in self.sources.iter().filter_map(Weak::upgrade) {
-            *lock(&source) = Some(machine.snapshot()?.1);
+            *source.lock() = Some(machine.snapshot()?.1);
         }
         self.leadership.into_iter().try_for_each(|leadership| machine.leadership(now, leadership))?;
         let link = Arc::clone(&session.store.0.link);
@@ -292,7 +291,7 @@ impl TenantMachine {
         let (slot, generation, note) = (Arc::clone(&self.slot), self.generation, self.note.clone());
         // Until the store is dropped here, under the lock, no worker can open the state. So no note is written after that.
         self.slot.site.work(Urgency::Now, move || {
-            let files = lock(&slot.files);
+            let files = slot.files.lock();
             drop((open, session));
             if files.generation == generation {
                 files.write_note(&note);

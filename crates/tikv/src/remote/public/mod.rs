@@ -13,11 +13,12 @@ mod regions;
 mod safe_points;
 mod transactions;
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use kontiki_shards::{Client, Error, Operation, Placement, Request, Response, Service, StoreId};
+use kontiki_sync::Mutex;
 use kontiki_tls::Connector;
 use kontiki_world::RealClock;
 

@@ -2,10 +2,10 @@
 //! ID and the bounds of scans, so the regions that the client has been told about are remembered here.
 
 use std::collections::BTreeMap;
-use std::sync::{MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use kontiki_shards::{Descriptor, Epoch, Error, RangeId, RangeInfo, Span, StoreId, Target};
+use kontiki_sync::MutexGuard;
 use kontiki_tikv_api::errorpb;
 use kontiki_tikv_api::kvrpcpb::{ApiVersion, Context};
 use kontiki_tikv_api::metapb::{Peer, PeerRole, Region};
@@ -62,7 +62,7 @@ pub struct Replica<'c> {
 
 impl TikvCluster {
     pub(super) fn directory(&self) -> MutexGuard<'_, Directory> {
-        self.directory.lock().unwrap_or_else(PoisonError::into_inner)
+        self.directory.lock()
     }
 
     pub(super) async fn leader_of(&self, target: Target) -> Result<Replica<'_>, Error> {
