@@ -227,6 +227,16 @@ fn all_blocking_locks_are_checked() {
     }
 }
 
+/// Otherwise the tests would never see the shipped value.
+#[test]
+fn no_constant_depends_on_debug_assertions() {
+    for file in files("rs") {
+        for definition in read(&file).split("\nconst ").skip(1).filter_map(|rest| rest.split(';').next()) {
+            assert!(!definition.contains("debug_assertions"), "{}: make this a setting: {definition}", file.display());
+        }
+    }
+}
+
 #[test]
 fn links_lead_somewhere() {
     for path in files("md") {

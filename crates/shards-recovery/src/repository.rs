@@ -7,8 +7,8 @@ use std::sync::Arc;
 use kontiki_backups::destination::{Destination, PART};
 use kontiki_backups::time::compact;
 use kontiki_backups::{Host, Interrupted};
-use kontiki_shards::RangeId;
 use kontiki_shards::backup::{Block, BlockReader, FileError, Layer, Manifest};
+use kontiki_shards::{RangeId, Thresholds};
 use kontiki_txn::Timestamp;
 
 use crate::bug::{self, planted};
@@ -23,6 +23,7 @@ pub struct Repository {
     pub host: Host,
     pub destination: Arc<dyn Destination>,
     pub cluster: u64,
+    pub thresholds: Thresholds,
 }
 
 /// A backup. Its manifest is written last, so it is there only if all its layers were verified.
@@ -127,7 +128,12 @@ impl Repository {
         let directories = destination.list("")?.directories;
         let clusters = directories.iter().filter_map(|name| name.strip_prefix(DIRECTORY)?.parse().ok());
         Ok(clusters
-            .map(|cluster| Repository { host: host.clone(), destination: destination.clone(), cluster })
+            .map(|cluster| Repository {
+                host: host.clone(),
+                destination: destination.clone(),
+                cluster,
+                thresholds: Thresholds::from_environment(),
+            })
             .collect())
     }
 

@@ -175,7 +175,15 @@ mod tests {
     fn storage() -> Storage {
         let disk = SimDisk::new(1);
         disk.create_dir_all(Path::new("/store")).unwrap();
-        Storage::open(&(std::sync::Arc::new(disk) as _), Path::new("/store"), &crate::Settings::default(), 1).unwrap().0
+        Storage::open(
+            &(std::sync::Arc::new(disk) as _),
+            Path::new("/store"),
+            &crate::Settings::default(),
+            &crate::Thresholds::SHIPPED,
+            1,
+        )
+        .unwrap()
+        .0
     }
 
     fn copy_of(original: &Storage) -> Storage {

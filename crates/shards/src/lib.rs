@@ -39,6 +39,7 @@ mod settings;
 mod shared;
 mod storage;
 mod store;
+mod thresholds;
 mod upkeep;
 
 pub use api::*;
@@ -54,6 +55,8 @@ pub use service::Service;
 pub use settings::Settings;
 pub use storage::Unusable as OpenError;
 pub use store::{DiskStatus, Opened, ReplicaStatus, Setup, Store};
+#[doc(hidden)]
+pub use thresholds::Thresholds;
 pub use upkeep::Task;
 
 /// Runs the example in the README as a test.

@@ -18,6 +18,7 @@ use crate::placement::Table;
 use crate::replica::Replica;
 use crate::settings::Settings;
 use crate::storage::{Generation, Storage};
+use crate::thresholds::Thresholds;
 
 /// What all replicas and requests of a store share.
 pub struct StoreContext {
@@ -25,6 +26,7 @@ pub struct StoreContext {
     /// This store, with its present addresses.
     pub own: StoreInfo,
     pub settings: Settings,
+    pub thresholds: Thresholds,
     pub clock: Arc<dyn Clock>,
     pub entropy: Arc<dyn Entropy>,
     pub storage: Storage,
@@ -131,6 +133,7 @@ impl StoreContext {
     pub fn new(
         (cluster, own): (u64, StoreInfo),
         settings: Settings,
+        thresholds: Thresholds,
         clock: Arc<dyn Clock>,
         entropy: Arc<dyn Entropy>,
         (storage, incarnations): (Storage, Incarnations),
@@ -139,6 +142,7 @@ impl StoreContext {
             cluster,
             own,
             settings,
+            thresholds,
             started: clock.now(),
             clock,
             entropy,

@@ -29,7 +29,7 @@ pub fn save(
         return Ok(job.previous);
     }
     let rows = || Captured::rows_of(client, job.capture, store, job.range.id);
-    let writer = LayerWriter::new(digests(repository, &job));
+    let writer = LayerWriter::new(digests(repository, &job), &repository.thresholds);
     let mut layer = NewLayer { repository, store, pages: rows(), writer, is_complete: false };
     while !layer.is_complete && !layer.writer.has_changes() {
         layer.advance(&rows)?;

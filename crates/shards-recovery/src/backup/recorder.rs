@@ -22,8 +22,6 @@ pub const LEADER_CHECK: Duration = Duration::from_millis(200);
 const IDLE_INTERVAL: Duration = Duration::from_secs(60);
 /// The recorder holds garbage collection back for this many seconds after its last success.
 const HOLD_SECONDS: i64 = 3_600;
-/// A segment that grows beyond this size is written at once, and the rest of it is streamed. Tests reach this.
-const BUFFERED_BYTES_MAX: usize = if cfg!(debug_assertions) { 4 << 10 } else { 8 << 20 };
 
 /// True if this store is the one that makes backups and saves changes.
 pub fn is_in_charge(store: &Store) -> bool {
@@ -145,7 +143,9 @@ impl<'s> Recorder<'s> {
         }
         let until = self.context.wait(client.timestamp())?;
         self.feed.stop_at(until);
-        while self.feed.resolved() < until && self.open.bytes.len() <= BUFFERED_BYTES_MAX {
+        while self.feed.resolved() < until
+            && self.open.bytes.len() <= self.context.repository.thresholds.change_log_buffer_bytes
+        {
             self.read_changes()?;
         }
         let decisions = self.read_decisions()?;
@@ -156,7 +156,7 @@ impl<'s> Recorder<'s> {
         // The steps come after the same time as the segments, or after a part of it, and do not take equally long.
         let is_due =
             self.written.is_none_or(|written| host.now() + READ_INTERVAL.min(interval) / 2 >= written + interval);
-        if is_due || self.open.bytes.len() > BUFFERED_BYTES_MAX {
+        if is_due || self.open.bytes.len() > self.context.repository.thresholds.change_log_buffer_bytes {
             self.write_segment(until, decisions)?;
         }
         Ok(())

@@ -83,8 +83,12 @@ pub async fn run(host: Host, store: Store, client: Client, schedule: Schedule) {
     store.backup_status().interval_ms = milliseconds(schedule.interval);
     store.backup_status().changes_interval_ms = schedule.changes_interval.map_or(0, milliseconds);
     store.backup_status().recipients = schedule.destination.recipients().to_owned();
-    let repository =
-        Repository { host: host.clone(), destination: schedule.destination.clone(), cluster: store.cluster() };
+    let repository = Repository {
+        host: host.clone(),
+        destination: schedule.destination.clone(),
+        cluster: store.cluster(),
+        thresholds: store.thresholds(),
+    };
     let service = Arc::new(Service {
         store,
         client,

@@ -12,9 +12,6 @@ use super::portions::{Sink, in_portions};
 use crate::error::BackupError;
 use crate::repository::Repository;
 
-/// The bytes of long values that are kept in memory. Tests reach this.
-const VALUE_BYTES_MAX: usize = if cfg!(debug_assertions) { 1 << 10 } else { 96 << 20 };
-
 /// Which versions of a key are read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Versions {
@@ -33,7 +30,7 @@ pub struct PieceReader<'r> {
 
 impl<'r> PieceReader<'r> {
     pub(super) fn open(repository: &'r Repository, piece: Piece) -> Result<PieceReader<'r>, BackupError> {
-        let mut contents = Contents::with_budget(VALUE_BYTES_MAX);
+        let mut contents = Contents::with_budget(repository.thresholds.restore_value_bytes);
         for layer in &piece.layers {
             repository.read_layer(layer, |layer, file| contents.add(layer, file))?;
         }

@@ -16,11 +16,8 @@ use crate::api::{Column, RangeId, Row};
 use crate::backup::blocks::{Block, BlockReader, BlockWriter, FileError};
 use crate::backup::manifest::{Job, Layer, Piece};
 use crate::bug::{self, planted};
+use crate::thresholds::Thresholds;
 
-/// A block is closed when it has this many bytes. Tests reach all these limits.
-const BLOCK_BYTES: usize = if cfg!(debug_assertions) { 1 << 10 } else { 1 << 20 };
-/// Changed rows wait in memory for the end of the digests up to this size. Beyond it, the range is read a second time.
-const BUFFERED_BYTES_MAX: usize = if cfg!(debug_assertions) { 2 << 10 } else { 8 << 20 };
 /// A range with more rows is saved whole. The digest of a row takes about 50 bytes of memory.
 const DIGESTS_MAX: usize = 1 << 20;
 /// A range is saved whole again when it has this many layers, or up to twice as many, so that not all do that at once.
@@ -102,24 +99,24 @@ type ChangedRow = (Column, Bytes, Option<Bytes>);
 struct OpenBlock<T> {
     items: Vec<T>,
     bytes: usize,
-}
-
-impl<T> Default for OpenBlock<T> {
-    fn default() -> OpenBlock<T> {
-        OpenBlock { items: Vec::new(), bytes: 0 }
-    }
+    bytes_max: usize,
 }
 
 impl<T> OpenBlock<T> {
+    fn new(bytes_max: usize) -> OpenBlock<T> {
+        OpenBlock { items: Vec::new(), bytes: 0, bytes_max }
+    }
+
     /// Returns the items when they fill a block.
     fn push(&mut self, item: T, bytes: usize) -> Option<Vec<T>> {
         self.items.push(item);
         self.bytes += bytes + size_of::<T>();
-        if self.bytes >= BLOCK_BYTES { self.close() } else { None }
+        if self.bytes >= self.bytes_max { self.close() } else { None }
     }
 
     fn close(&mut self) -> Option<Vec<T>> {
-        Some(std::mem::take(self).items).filter(|items| !items.is_empty())
+        self.bytes = 0;
+        Some(std::mem::take(&mut self.items)).filter(|items| !items.is_empty())
     }
 }
 
@@ -136,20 +133,22 @@ pub struct LayerWriter {
     rows: OpenBlock<ChangedRow>,
     /// The packed blocks of rows during the first pass, with their total length. `None` once they were too many.
     buffered: Option<(Vec<Vec<u8>>, usize)>,
+    buffered_bytes_max: usize,
     file: BlockWriter,
     /// The bytes of the keys and values that differ. `None` while no row does.
     changed_bytes: Option<u64>,
 }
 
 impl LayerWriter {
-    pub fn new(previous: Digests) -> LayerWriter {
+    pub fn new(previous: Digests, thresholds: &Thresholds) -> LayerWriter {
         let is_lean = previous.read <= ROWS_PER_ROW_MAX * previous.rows.len() + FEW_ROWS;
         LayerWriter {
             previous: if is_lean && !previous.are_too_many { previous } else { Digests::default() },
             is_second_pass: false,
-            digests: OpenBlock::default(),
-            rows: OpenBlock::default(),
+            digests: OpenBlock::new(thresholds.backup_block_bytes),
+            rows: OpenBlock::new(thresholds.backup_block_bytes),
             buffered: Some((Vec::new(), 0)),
+            buffered_bytes_max: thresholds.backup_buffer_bytes,
             file: BlockWriter::default(),
             changed_bytes: None,
         }
@@ -210,7 +209,7 @@ impl LayerWriter {
         } else if let Some((blocks, bytes)) = &mut self.buffered {
             *bytes += packed.len();
             blocks.push(packed);
-            self.buffered.take_if(|(_, bytes)| *bytes > BUFFERED_BYTES_MAX);
+            self.buffered.take_if(|(_, bytes)| *bytes > self.buffered_bytes_max);
         }
     }
 

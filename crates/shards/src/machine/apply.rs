@@ -20,8 +20,6 @@ use crate::storage::{Generation, Writer};
 
 /// What a row counts in addition to its key and value.
 pub const ROW_OVERHEAD: u64 = 8;
-/// The rows of a span are deleted one by one if they are at most so many. Otherwise the span gets a new area.
-const CLEARED_ROWS_MAX: usize = if cfg!(debug_assertions) { 4 } else { 512 };
 
 /// What the proposer of an entry is told.
 pub type Outcome = Result<Response, Error>;
@@ -215,7 +213,7 @@ impl Applying<'_, '_> {
         usage.written += (key.len() + value.as_ref().map_or(0, Bytes::len)) as u64 + ROW_OVERHEAD;
         match (column, &value) {
             (Column::Plain | Column::Encoded, Some(row)) => usage.expire_at(raw_value::expiry(row)),
-            (Column::Write, Some(_)) => self.state.commits.note(&key),
+            (Column::Write, Some(_)) => self.state.commits.note(&key, self.shared.thresholds.commit_index_bytes),
             (Column::Lock, None) => return self.writer.erase(self.record.layout.key(column, &key)),
             (_, None) => self.shared.has_deleted.store(true, Relaxed),
             _ => {}
@@ -241,14 +239,14 @@ impl Applying<'_, '_> {
     fn clear_column(&mut self, column: Column, span: &Span) -> Result<bool, Fault> {
         let rows = self.record.rows(self.writer.view());
         let mut keys = Vec::new();
-        for row in rows.rows(column, span, false).take(CLEARED_ROWS_MAX + 1) {
+        for row in rows.rows(column, span, false).take(self.shared.thresholds.cleared_rows + 1) {
             match row {
                 Ok((key, _)) => keys.push(key),
                 // The replicas need agree only on whether there were rows.
                 Err(fault) if keys.is_empty() && self.record.configuration.members().len() > 1 => return Err(fault),
                 // This is how an operator gets rid of damaged rows that have no copy.
                 Err(_) => {
-                    keys.resize(CLEARED_ROWS_MAX + 1, Bytes::new());
+                    keys.resize(self.shared.thresholds.cleared_rows + 1, Bytes::new());
                     break;
                 }
             }
@@ -256,7 +254,7 @@ impl Applying<'_, '_> {
         drop(rows);
         self.record.usage.is_guess |= !keys.is_empty();
         self.shared.has_deleted.fetch_or(!keys.is_empty(), Relaxed);
-        if keys.len() <= CLEARED_ROWS_MAX {
+        if keys.len() <= self.shared.thresholds.cleared_rows {
             keys.iter().for_each(|key| self.writer.set(self.record.layout.key(column, key), None));
         } else {
             self.writer.discard(self.record.layout.pieces(column, span));

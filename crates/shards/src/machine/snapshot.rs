@@ -19,9 +19,6 @@ use crate::replica::Replica;
 use crate::shared::StoreContext;
 use crate::storage::{Area, Layout, RangeRows, Writer, meta, row_key};
 
-/// Received rows are written when they have so many bytes.
-const BUFFER_BYTES: usize = if cfg!(debug_assertions) { 512 } else { 8 << 20 };
-
 /// The content of a part. Before it are a checksum and the number of the part.
 #[derive(Serialize, Deserialize)]
 enum Part {
@@ -168,7 +165,11 @@ impl Staging {
             }
             Part::End => progress.has_end = true,
         }
-        if progress.buffered >= BUFFER_BYTES { self.write(&mut progress, None) } else { Ok(true) }
+        if progress.buffered >= self.shared.thresholds.snapshot_buffer_bytes {
+            self.write(&mut progress, None)
+        } else {
+            Ok(true)
+        }
     }
 
     /// Makes the snapshot durable. False if it is not whole, or if the disk is full.

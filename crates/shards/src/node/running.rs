@@ -21,6 +21,7 @@ use super::peers::{PeerPort, Peers};
 use super::{greeting, join, newcomer};
 use crate::api::{Closure, StoreInfo, StoreState};
 use crate::store::Opening;
+use crate::thresholds::Thresholds;
 use crate::{Machine, Opened, Setup, Store};
 
 /// Time between two looks at something that is waited for.
@@ -80,7 +81,8 @@ impl Node {
         let id = identity.store.expect("a store that has founded or joined has an ID");
         let founders =
             options.contacts.as_ref().filter(|_| identity.founder).map(|contacts| contacts.list().len() as u64);
-        let how = Opening { accepts_older: options.accept_older_data, founders };
+        let how =
+            Opening { accepts_older: options.accept_older_data, founders, thresholds: Thresholds::from_environment() };
         let NodeOptions {
             dir, client_url, peer_listener, peer_url, peer_tls, settings, log, replaces, profile, ..
         } = options;

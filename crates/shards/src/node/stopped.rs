@@ -24,6 +24,7 @@ use crate::record::Record;
 use crate::settings::Settings;
 use crate::storage::meta::{self, Kind};
 use crate::storage::{RangeRows, Storage, foreign_log};
+use crate::thresholds::Thresholds;
 
 const NOTHING: &str = "no action is needed: this is normal after a crash, and the store repairs it at the next start";
 const START: &str = "start the store: it will repair this data from a second copy, unless the data is no longer \
@@ -165,7 +166,7 @@ impl StoppedStore {
                 self.dir.display()
             ));
         }
-        match Storage::open(&self.disk, &self.dir, &Settings::default(), 0) {
+        match Storage::open(&self.disk, &self.dir, &Settings::default(), &Thresholds::SHIPPED, 0) {
             Ok((storage, _)) => Ok(Ok(storage)),
             Err(error) if error.damaged => Ok(Err(error.reason)),
             Err(error) => Err(error.reason),

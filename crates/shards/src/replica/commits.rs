@@ -11,8 +11,6 @@ use kontiki_txn::{KeyChange, Timestamp};
 use crate::api::Span;
 use crate::bug::{self, planted};
 
-/// Limit for the bytes of one index. Tests reach it.
-const BYTES_MAX: usize = if cfg!(debug_assertions) { 2 << 10 } else { 4 << 20 };
 /// What an entry costs beside its key.
 const ENTRY_BYTES: usize = 64;
 /// Versions are listed for so long, and for so long after the last reader.
@@ -32,14 +30,14 @@ pub struct Commits {
 }
 
 impl Commits {
-    /// A version was written.
-    pub fn note(&mut self, row: &Bytes) {
+    /// A version was written. The oldest ones are forgotten if the index grows beyond `bytes_max`.
+    pub fn note(&mut self, row: &Bytes, bytes_max: usize) {
         let at = KeyChange::timestamp_of(row);
         if self.followed.is_none() {
             self.floor = self.floor.max(at);
         } else if at > self.floor && self.rows.insert((at, row.clone())) {
             self.bytes += row.len() + ENTRY_BYTES;
-            while let Some((oldest, _)) = self.rows.first().filter(|_| self.bytes > BYTES_MAX) {
+            while let Some((oldest, _)) = self.rows.first().filter(|_| self.bytes > bytes_max) {
                 self.forget(*oldest);
             }
         }

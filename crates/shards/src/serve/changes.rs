@@ -15,12 +15,10 @@ use crate::serve::core::Core;
 use crate::serve::routing::RequestContext;
 use crate::storage::RangeRows;
 
-/// A response ends with the change that makes it larger than this. Tests reach it.
-const RESPONSE_BYTES: usize = if cfg!(debug_assertions) { 4 << 10 } else { 1 << 20 };
 /// A row that is passed over counts so many bytes, which limits the work of a request.
 const SKIPPED_BYTES: usize = 64;
-/// What a census counts.
-const CENSUS_BYTES: usize = RESPONSE_BYTES / 16;
+/// This many censuses use up the budget of a response.
+const CENSUSES_PER_RESPONSE: usize = 16;
 
 impl Core {
     pub(super) async fn changes(&self, request: &ChangesRequest) -> Vec<Result<Page, Error>> {
@@ -34,7 +32,7 @@ impl Core {
             let until = self.now() + self.settings.report_interval / 2;
             self.wait_for(&self.resolved, until, || request.parts.iter().any(has_news).then_some(())).await;
         }
-        let (mut pages, mut budget) = (Vec::with_capacity(request.parts.len()), RESPONSE_BYTES);
+        let (mut pages, mut budget) = (Vec::with_capacity(request.parts.len()), self.thresholds.feed_response_bytes);
         for (target, span, position) in &request.parts {
             pages.push(match self.context(*target, false, Duration::ZERO).await {
                 Ok(_) if budget == 0 => Ok(Page { next: position.clone(), has_more: true, ..Page::default() }),
@@ -85,7 +83,7 @@ impl Core {
             )));
         }
         if !context.replica.state().commits.follow(self.now()) {
-            *budget = budget.saturating_sub(CENSUS_BYTES).max(1);
+            *budget = budget.saturating_sub(self.thresholds.feed_response_bytes / CENSUSES_PER_RESPONSE).max(1);
             Box::pin(self.census(context)).await?;
         }
         let (after, unchanged) = (position.resolved, Page { next: position.clone(), ..Page::default() });

@@ -18,8 +18,6 @@ use crate::serve::core::Core;
 use crate::serve::routing::RequestContext;
 
 const COLUMNS: [Column; 3] = [Column::Lock, Column::Write, Column::Data];
-/// The keys that one transaction deletes.
-const KEYS_AT_A_TIME: u32 = if cfg!(debug_assertions) { 4 } else { 2_048 };
 /// A transaction is repeated this often if clients write to its keys.
 const CONFLICTS_MAX: u32 = 20;
 
@@ -116,7 +114,12 @@ impl Core {
     }
 
     async fn first_locks(&self, context: &RequestContext, start: &Bytes, end: &Bytes) -> Result<Vec<LockInfo>, Error> {
-        let read = Read::Locks { start: start.clone(), end: end.clone(), until: Timestamp::MAX, limit: KEYS_AT_A_TIME };
+        let read = Read::Locks {
+            start: start.clone(),
+            end: end.clone(),
+            until: Timestamp::MAX,
+            limit: self.thresholds.destroyed_keys,
+        };
         match self.read_latest(context, &read).await? {
             Reply::Locks(locks) => Ok(locks),
             other => unreachable!("a read of locks gives locks, not {other:?}"),
@@ -128,7 +131,7 @@ impl Core {
         let read = Read::Scan {
             start: start.clone(),
             end: end.clone(),
-            limit: KEYS_AT_A_TIME,
+            limit: self.thresholds.destroyed_keys,
             reverse: false,
             keys_only: true,
             view,

@@ -6,9 +6,6 @@ use crate::api::{Discontinuity, DiscontinuityCause, Error, Span};
 use crate::command::Update;
 use crate::serve::core::Core;
 
-/// Above this many records, the older half is merged into one. Deleting a large span leaves one for each range.
-const RECORDS_MAX: usize = if cfg!(debug_assertions) { 8 } else { 256 };
-
 impl Core {
     /// Ends all feeds of a span that began before now.
     pub async fn record_discontinuity(
@@ -34,10 +31,10 @@ impl Core {
 
     async fn merge_old_discontinuities(&self, deadline: Duration) -> Result<(), Error> {
         let policy = self.policy();
-        if policy.discontinuities.len() <= RECORDS_MAX {
+        if policy.discontinuities.len() <= self.thresholds.discontinuities {
             return Ok(());
         }
-        let old = &policy.discontinuities[..policy.discontinuities.len() - RECORDS_MAX / 2];
+        let old = &policy.discontinuities[..policy.discontinuities.len() - self.thresholds.discontinuities / 2];
         let old = &old[..old.iter().position(Discontinuity::is_unfinished).unwrap_or(old.len())];
         // A forced recovery affects all keys, so it makes the records before it redundant. It is not merged with later ones, which
         // would end the feeds of all keys at their time.

@@ -14,8 +14,6 @@ use crate::storage::sorted::SortedMap;
 
 /// What a row costs in addition to its bytes.
 const ROW_OVERHEAD: u64 = 160;
-/// A leaf with more rows is split. Tests reach the limit.
-const LEAF_ROWS_MAX: usize = if cfg!(debug_assertions) { 8 } else { 255 };
 
 /// The content of a row, or `None` if it is deleted.
 type Content = Option<Bytes>;
@@ -27,6 +25,8 @@ struct Leaves {
     /// The first key of every leaf but the first.
     borders: Vec<Bytes>,
     leaves: Vec<RwLock<Leaf>>,
+    /// A leaf with more rows is split.
+    rows_max: usize,
 }
 
 #[derive(Default)]
@@ -113,7 +113,7 @@ impl Leaves {
     fn split_at(&mut self, border: Bytes) {
         let place = self.place_of(&border);
         let mut leaf = self.leaves[place].write();
-        if leaf.rows.len() <= LEAF_ROWS_MAX {
+        if leaf.rows.len() <= self.rows_max {
             return;
         }
         let (kept, moved) = std::mem::take(&mut leaf.spent).into_iter().partition(|(key, _)| *key < border);
@@ -135,13 +135,11 @@ impl Leaves {
     }
 }
 
-impl Default for Memtable {
-    fn default() -> Memtable {
-        Memtable(RwLock::new(Leaves { borders: Vec::new(), leaves: vec![RwLock::default()] }))
-    }
-}
-
 impl Memtable {
+    pub fn new(leaf_rows: usize) -> Memtable {
+        Memtable(RwLock::new(Leaves { borders: Vec::new(), leaves: vec![RwLock::default()], rows_max: leaf_rows }))
+    }
+
     /// Changes a row. Earlier contents are kept as far as readers may need them.
     pub fn set(&self, key: Bytes, content: Content, books: Bookkeeping<'_>) {
         self.change(key, books, |leaf, key| leaf.set(key, (books.readers.next_sequence(), content), books));
@@ -163,7 +161,7 @@ impl Memtable {
         change(&mut leaf, key);
         leaf.forget_spent(books);
         let rows = leaf.rows.len();
-        let middle = (rows > LEAF_ROWS_MAX).then(|| leaf.rows.entry(rows / 2).0.clone());
+        let middle = (rows > all.rows_max).then(|| leaf.rows.entry(rows / 2).0.clone());
         drop(leaf);
         drop(all);
         if let Some(middle) = middle {

@@ -49,6 +49,7 @@ use self::view::Layers;
 pub use self::view::{View, would_block};
 use crate::codec::{decode, encode_after};
 use crate::settings::Settings;
+use crate::thresholds::Thresholds;
 
 /// The version of the rows (`docs/internals/formats/shards.md`).
 const FORMAT: u8 = 2;
@@ -78,6 +79,7 @@ pub struct Storage {
     path: PathBuf,
     room: Room,
     checkpoint_bytes: u64,
+    leaf_rows: usize,
     /// All generations up to this one are on the disk.
     durable: AtomicU64,
     checkpoints: AtomicU64,
@@ -142,7 +144,13 @@ fn open_tree(disk: &Arc<dyn Disk>, options: Options) -> Result<Tree, Unusable> {
 
 impl Storage {
     /// Opens the rows in a directory, and converts those of an earlier release. Also returns true if nothing was ever saved.
-    pub fn open(disk: &Arc<dyn Disk>, dir: &Path, settings: &Settings, salt: u64) -> Result<(Storage, bool), Unusable> {
+    pub fn open(
+        disk: &Arc<dyn Disk>,
+        dir: &Path,
+        settings: &Settings,
+        thresholds: &Thresholds,
+        salt: u64,
+    ) -> Result<(Storage, bool), Unusable> {
         let path = dir.join("state");
         let options = Options {
             manifest: path.clone(),
@@ -166,7 +174,7 @@ impl Storage {
         let storage = Storage {
             gate: RwLock::default(),
             layers: RwLock::new(Arc::new(Layers {
-                active: Arc::default(),
+                active: Arc::new(Memtable::new(thresholds.leaf_rows)),
                 frozen: None,
                 saved: Arc::clone(tree.version()),
             })),
@@ -179,6 +187,7 @@ impl Storage {
             path,
             room: Room::new(Arc::clone(disk), dir, settings.memory_bytes),
             checkpoint_bytes: settings.memory_bytes,
+            leaf_rows: thresholds.leaf_rows,
             durable: AtomicU64::new(0),
             checkpoints: AtomicU64::new(0),
             unsaved: AtomicU64::new(0),
@@ -410,7 +419,7 @@ impl Storage {
         self.unsaved.store(0, SeqCst);
         let mut current = self.layers.write();
         let layers = Arc::make_mut(&mut current);
-        let active = std::mem::take(&mut layers.active);
+        let active = std::mem::replace(&mut layers.active, Arc::new(Memtable::new(self.leaf_rows)));
         // The last checkpoint has found no space. Together with the deletions since then, it may need less.
         if let Some(frozen) = &layers.frozen {
             frozen.absorb(&active, &self.readers);

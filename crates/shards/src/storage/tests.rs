@@ -15,7 +15,8 @@ fn open(disk: &SimDisk) -> Storage {
 
 fn open_on(disk: impl Disk + 'static) -> Result<Storage, Unusable> {
     let settings = Settings { memory_bytes: 256 << 10, cache_bytes: 1 << 20, ..Settings::default() };
-    Storage::open(&(Arc::new(disk) as _), Path::new("/store"), &settings, 7).map(|(storage, _)| storage)
+    Storage::open(&(Arc::new(disk) as _), Path::new("/store"), &settings, &Thresholds::SMALL, 7)
+        .map(|(storage, _)| storage)
 }
 
 fn compact(storage: &Storage) {

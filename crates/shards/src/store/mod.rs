@@ -31,6 +31,7 @@ use crate::pool::Pools;
 use crate::replica::Replica;
 use crate::serve::core::Core;
 use crate::settings::Settings;
+use crate::thresholds::Thresholds;
 use crate::upkeep::Task;
 
 /// Everything that a store needs to open its data.
@@ -114,6 +115,13 @@ impl Store {
     /// The time after which the replicas of a silent store are replaced.
     pub fn dead_after(&self) -> std::time::Duration {
         self.0.settings.dead_after
+    }
+
+    /// The internal size limits of this store.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn thresholds(&self) -> Thresholds {
+        self.0.thresholds
     }
 
     /// Carries out a request. This ends after about [`Settings::request_timeout`] at the latest. The future may be dropped at any

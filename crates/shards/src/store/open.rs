@@ -19,14 +19,16 @@ use crate::serve::core::Core;
 use crate::shared::StoreContext;
 use crate::storage::{Layout, REPLACE, Storage, Unusable};
 use crate::store::{Opened, Setup, Store, recovery};
+use crate::thresholds::Thresholds;
 use crate::{foreign_stores, upkeep};
 
-/// What only a [`Node`](crate::Node) can ask for.
+/// The options that are not part of the public [`Setup`].
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Opening {
     pub accepts_older: bool,
     /// The number of stores that found the cluster together, if this one begins it for them.
     pub founders: Option<u64>,
+    pub thresholds: Thresholds,
 }
 
 impl Store {
@@ -44,10 +46,17 @@ impl Store {
     /// # Errors
     /// If the data cannot be used.
     pub fn open_older_copy(setup: Setup) -> Result<Opened, Unusable> {
-        Store::open_with(setup, Opening { accepts_older: true, founders: None })
+        Store::open_with(setup, Opening { accepts_older: true, ..Opening::default() })
     }
 
-    pub(crate) fn open_with(setup: Setup, Opening { accepts_older, founders }: Opening) -> Result<Opened, Unusable> {
+    /// Like [`Store::open`], for the simulator.
+    #[doc(hidden)]
+    pub fn open_with_thresholds(setup: Setup, thresholds: Thresholds) -> Result<Opened, Unusable> {
+        Store::open_with(setup, Opening { thresholds, ..Opening::default() })
+    }
+
+    pub(crate) fn open_with(setup: Setup, opening: Opening) -> Result<Opened, Unusable> {
+        let Opening { accepts_older, founders, thresholds } = opening;
         let Setup { cluster, store, founder, disk, dir, log, clock, entropy, settings } = setup;
         let identity = Identity { cluster_id: cluster, member_id: store.id.0 };
         let opened = Log::open(Arc::clone(&disk), &dir.join("log"), identity, log);
@@ -58,7 +67,7 @@ impl Store {
                 damage => tracing::warn!(finding = %damage, "opening the log"),
             }
         }
-        let (storage, is_new) = Storage::open(&disk, &dir, &settings, entropy.draw())?;
+        let (storage, is_new) = Storage::open(&disk, &dir, &settings, &thresholds, entropy.draw())?;
         if is_new && !recovered.is_empty() {
             return Err(lost(&format!(
                 "{} is missing or empty, although the Raft log exists",
@@ -72,7 +81,14 @@ impl Store {
         }
         let mut engine = Engine::new(NodeId(store.id.0), log, settings.for_engine(), clock.now());
         engine.let_groups_sleep(settings.election_timeout() / 10, entropy.draw());
-        let shared = Arc::new(StoreContext::new((cluster, store), settings, clock, entropy, (storage, incarnations)));
+        let shared = Arc::new(StoreContext::new(
+            (cluster, store),
+            settings,
+            thresholds,
+            clock,
+            entropy,
+            (storage, incarnations),
+        ));
         if !is_new {
             shared.clocks.lock().begin_probation(shared.now());
         }

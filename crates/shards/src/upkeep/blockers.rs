@@ -29,7 +29,6 @@ pub const STUCK_MS: u64 = 1_000;
 const GRACE: Duration = Duration::from_secs(30);
 /// What is known about a transaction is forgotten when none of its locks has been in the way for this long.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(60);
-const LOCKS_AT_A_TIME: u32 = if cfg!(debug_assertions) { 8 } else { 1_024 };
 
 pub async fn run(core: &Core, client: &Client, stuck: &PendingRanges) {
     loop {
@@ -58,7 +57,7 @@ async fn unblock(core: &Core, client: &Client, context: &RequestContext) -> Resu
     let mut asked: BTreeMap<Timestamp, Progress> = BTreeMap::new();
     let mut start = Bytes::new();
     loop {
-        let read = Read::Locks { start, end: Bytes::new(), until, limit: LOCKS_AT_A_TIME };
+        let read = Read::Locks { start, end: Bytes::new(), until, limit: core.thresholds.scanned_locks };
         let page = kontiki_txn::read(&core.rows(context, |_| ())?.0, &read, Timestamp::ZERO);
         let Reply::Locks(locks) = page.map_err(|fault| core.fail(fault))? else { return Ok(()) };
         let Some(last) = locks.last() else { return Ok(()) };

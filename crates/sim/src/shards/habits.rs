@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kontiki_shards::{Labels, Level, Settings, Space, StoreId};
+use kontiki_shards::{Labels, Level, Settings, Space, StoreId, Thresholds};
 
 use crate::random::{purpose, stream};
 use crate::swarm::{Dice, Plan};
@@ -18,6 +18,7 @@ pub struct Habits {
     pub cluster: u64,
     pub stores: u64,
     pub settings: Settings,
+    pub thresholds: Thresholds,
     /// The only store whose disk may be damaged or lost.
     pub victim: Option<StoreId>,
     /// When that store goes down for good, if it does so without damage.
@@ -87,6 +88,7 @@ impl Habits {
             rots_every: dice.percent(40).then(|| dice.millis(300, 6_000)),
             cuts_every: dice.percent(30).then(|| dice.millis(3_000, 10_000)),
             has_zones: dice.percent(40),
+            thresholds: draw_thresholds(&mut dice),
         }
     }
 
@@ -111,7 +113,34 @@ impl Habits {
             mishaps: 0,
             copies: 0,
             has_zones: false,
+            thresholds: Thresholds::SHIPPED,
             ..Habits::draw(plan)
         }
+    }
+}
+
+/// Half of the seeds reach every threshold, a quarter use the shipped values, and the rest draw each value in between.
+fn draw_thresholds(dice: &mut Dice<'_>) -> Thresholds {
+    let (small, shipped) = (Thresholds::SMALL, Thresholds::SHIPPED);
+    if dice.percent(50) {
+        return small;
+    }
+    if dice.percent(50) {
+        return shipped;
+    }
+    let mut between = |low: usize, high: usize| dice.any_size(low as u64, high as u64) as usize;
+    Thresholds {
+        leaf_rows: between(small.leaf_rows, shipped.leaf_rows),
+        cleared_rows: between(small.cleared_rows, shipped.cleared_rows),
+        snapshot_buffer_bytes: between(small.snapshot_buffer_bytes, shipped.snapshot_buffer_bytes),
+        destroyed_keys: between(small.destroyed_keys as usize, shipped.destroyed_keys as usize) as u32,
+        scanned_locks: between(small.scanned_locks as usize, shipped.scanned_locks as usize) as u32,
+        discontinuities: between(small.discontinuities, shipped.discontinuities),
+        commit_index_bytes: between(small.commit_index_bytes, shipped.commit_index_bytes),
+        feed_response_bytes: between(small.feed_response_bytes, shipped.feed_response_bytes),
+        backup_block_bytes: between(small.backup_block_bytes, shipped.backup_block_bytes),
+        backup_buffer_bytes: between(small.backup_buffer_bytes, shipped.backup_buffer_bytes),
+        change_log_buffer_bytes: between(small.change_log_buffer_bytes, shipped.change_log_buffer_bytes),
+        restore_value_bytes: between(small.restore_value_bytes, shipped.restore_value_bytes),
     }
 }

@@ -112,7 +112,8 @@ impl Subject for Shards {
             entropy: birth.entropy,
             settings: self.habits.settings,
         };
-        let Opened { store, engine, inbox, mut tasks } = Store::open(setup).map_err(|error| {
+        let opened = Store::open_with_thresholds(setup, self.habits.thresholds);
+        let Opened { store, engine, inbox, mut tasks } = opened.map_err(|error| {
             // The first refusal may come from a read error that passes. Then the next start must recover the store.
             if error.damaged && !self.refused.insert(id) {
                 self.bury(member, "shards: store damaged");

@@ -37,7 +37,12 @@ pub async fn run(
             refuse_store_dir(&directory)
                 .map_err(|_| Failure::arguments(format!("--to: {to} is the data directory of a store")))?;
         }
-        let repository = Repository { host, destination, cluster: cluster.status.cluster };
+        let repository = Repository {
+            host,
+            destination,
+            cluster: cluster.status.cluster,
+            thresholds: kontiki_shards::Thresholds::from_environment(),
+        };
         let plan = Arc::new(Plan { is_full, ..Plan::default() });
         let own_plan = Arc::clone(&plan);
         let client = cluster.client.clone();

@@ -36,7 +36,7 @@ type RawKeys = Vec<(Bytes, Bytes)>;
 
 fn repository(host: &Host, worker: &Worker, storage: &ObjectStore) -> Repository {
     let destination = storage.connect(&worker.site.spawner, &host.threads);
-    Repository { host: host.clone(), destination, cluster: CLUSTER }
+    Repository { host: host.clone(), destination, cluster: CLUSTER, thresholds: worker.site.habits.thresholds }
 }
 
 fn target(host: &Host, worker: &Worker) -> Target {
@@ -245,7 +245,7 @@ fn restore_into_new_cluster(
     let old = scene.driver.site.habits;
     let mut plan = crate::swarm::Plan::calm(old.seed, 1);
     plan.settings = old.settings.engine;
-    let habits = Habits { cluster: CLUSTER + 100, ..Habits::calm(&plan, old.settings) };
+    let habits = Habits { cluster: CLUSTER + 100, thresholds: old.thresholds, ..Habits::calm(&plan, old.settings) };
     let (cluster, site) = subject::start(plan, habits, &SharedMarks::default())?;
     let mut driver = Driver::new(cluster, site.clone(), None);
     let mut terminal = Terminal { site, random: kontiki_world::Random::new(scene.random.next_u64()) };
