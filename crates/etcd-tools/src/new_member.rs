@@ -138,7 +138,7 @@ impl MemberFlags {
 fn command_hash() -> String {
     let words = std::env::args_os().skip(1);
     let hash = words.fold(Sha256::new(), |hash, word| hash.chain_update(word.as_encoded_bytes()).chain_update([0]));
-    format!("{:x}\n", hash.finalize())
+    hash.finalize().iter().map(|byte| format!("{byte:02x}")).collect::<String>() + "\n"
 }
 
 /// Describes the new member.

@@ -278,7 +278,7 @@ struct Header {
 }
 
 fn digest(content: &str) -> String {
-    format!("{:x}", Sha256::digest(content))
+    Sha256::digest(content).iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 #[cfg(test)]

@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
-use p521::ecdsa::signature::hazmat::{PrehashVerifier, RandomizedPrehashSigner};
+use p521::ecdsa::signature::hazmat::{PrehashSigner, PrehashVerifier};
 use p521::ecdsa::{Signature, SigningKey, VerifyingKey};
-use p521::elliptic_curve::rand_core::OsRng;
 use rustls::pki_types::SubjectPublicKeyInfoDer;
 use rustls::sign::{Signer, public_key_to_spki};
 use rustls::{Error, SignatureAlgorithm, SignatureScheme};
@@ -34,7 +33,7 @@ impl SignatureVerificationAlgorithm for Verifier {
     fn verify_signature(&self, public_key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
         let key = VerifyingKey::from_sec1_bytes(public_key).map_err(|_| InvalidSignature)?;
         let signature = Signature::from_der(signature).map_err(|_| InvalidSignature)?;
-        key.verify_prehash(&number(&(self.digest)(message)), &signature).map_err(|_| InvalidSignature)
+        key.verify_prehash(&(self.digest)(message), &signature).map_err(|_| InvalidSignature)
     }
 
     fn public_key_alg_id(&self) -> AlgorithmIdentifier {
@@ -44,13 +43,6 @@ impl SignatureVerificationAlgorithm for Verifier {
     fn signature_alg_id(&self) -> AlgorithmIdentifier {
         self.signature
     }
-}
-
-/// A hash as a number with the length of the curve. All hashes are shorter than that.
-fn number(digest: &[u8]) -> [u8; BYTES] {
-    let mut number = [0; BYTES];
-    number[BYTES - digest.len()..].copy_from_slice(digest);
-    number
 }
 
 /// A private key that signs handshakes.
@@ -64,7 +56,7 @@ impl Key {
     /// Creates a key from the private number. The public key is computed from it.
     pub(super) fn new(private: &[u8]) -> Option<Key> {
         let signing = SigningKey::from_slice(private).ok()?;
-        let public = VerifyingKey::from(&signing).to_encoded_point(false).as_bytes().to_vec();
+        let public = VerifyingKey::from(&signing).to_sec1_point(false).as_bytes().to_vec();
         Some(Key { signing: Arc::new(signing), public })
     }
 }
@@ -91,10 +83,10 @@ impl rustls::sign::SigningKey for Key {
 
 impl Signer for Key {
     fn sign(&self, message: &[u8]) -> Result<Vec<u8>, Error> {
-        let digest = number(&Sha512::digest(message));
+        let digest = Sha512::digest(message);
         let signature: Signature = self
             .signing
-            .sign_prehash_with_rng(&mut OsRng, &digest)
+            .sign_prehash(&digest)
             .map_err(|error| Error::General(format!("signing with a P-521 key failed: {error}")))?;
         Ok(signature.to_der().as_bytes().to_vec())
     }
