@@ -51,8 +51,7 @@ async fn nothing_is_forced_without_data() {
     assert_eq!(cluster.start(1, forced(1)).unwrap_err().to_string(), expected);
     assert!(!cluster.disks[&1].exists(Path::new("/data/member")).unwrap(), "nothing was created");
     let mut cluster = blank().await;
-    let text = cluster.start(1, forced(1)).map_or_else(|error| error.to_string(), |()| "it starts".into());
-    assert!(text == expected || text == "it starts", "{text}");
+    assert_eq!(cluster.start(1, forced(1)).unwrap_err().to_string(), expected, "a pre-vote leaves the log empty");
 }
 
 #[tokio::test]
