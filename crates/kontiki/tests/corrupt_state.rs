@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use crate::ledger::{self, Load};
-use crate::support::{Cluster, PATIENCE};
+use crate::support::{Cluster, PATIENCE, wait_for};
 use crate::whole::{FOUND, REPAIRED, agree, files, flip, progress, says, tell, whole};
 
 /// A short trailing log, so that a state that is too old cannot be brought up from the log.
@@ -64,24 +64,28 @@ async fn flipped_bits_all_over_the_state_are_never_served() {
     fill(&cluster, "fill/").await;
     let load = Load::start("load/", &cluster.endpoints(), 4, 300);
     progress(&cluster, &load, 100, "the start").await;
+    let intact = cluster.hash_kv(2, 0).await.expect("the intact state can be read");
     cluster.kill(2);
     for path in state_files(&cluster, 2) {
         let len = path.metadata().unwrap().len() as usize;
         (1..len >> 20).for_each(|mib| flip(&path, (mib << 20) + 4711));
     }
-    comes_back_under_load(&mut cluster, 2, &load).await;
+    comes_back_under_load(&mut cluster, 2, &load, intact.hash_revision, intact.hash).await;
     let ledger = load.stop().await;
     whole(&cluster, &ledger).await;
 }
 
-/// Like [`comes_back`], but during writes. The data is compared after the load has ended.
-async fn comes_back_under_load(cluster: &mut Cluster, index: usize, load: &Load) {
+/// Like [`comes_back`], but during writes. The member may refuse reads until it is repaired, but whenever it answers,
+/// its data at `revision` must have this `hash`.
+async fn comes_back_under_load(cluster: &mut Cluster, index: usize, load: &Load, revision: i64, hash: u32) {
     let before = cluster.log(index).len();
     cluster.spawn(index);
     // Reading all data finds the corruption, if it was not found before.
     let deadline = Instant::now() + PATIENCE;
     loop {
-        let _ = cluster.hash_kv(index, 0).await;
+        if let Some(served) = cluster.hash_kv(index, revision).await {
+            assert_eq!(served.hash, hash, "member {index} serves corrupt data");
+        }
         let said = cluster.log(index)[before..].to_lowercase();
         if FOUND.iter().any(|word| said.contains(word)) {
             break;
@@ -95,6 +99,8 @@ async fn comes_back_under_load(cluster: &mut Cluster, index: usize, load: &Load)
     says(cluster, index, before, REPAIRED).await;
     cluster.wait_ready(index).await;
     progress(cluster, load, 50, "the repair").await;
+    let read = async || cluster.hash_kv(index, revision).await.ok_or_else(|| cluster.log(index));
+    assert_eq!(wait_for(read).await.hash, hash, "member {index} has different data after the repair");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
