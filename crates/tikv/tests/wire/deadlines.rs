@@ -1,6 +1,6 @@
 //! The header `grpc-timeout`. A library would end the call itself at that time, so these tests use none.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use h2::client::SendRequest;
@@ -50,17 +50,24 @@ async fn a_stream_ends_at_its_deadline() {
 async fn writes_that_are_given_up_leave_their_keys_usable() {
     let served = Served::start(1).await;
     let (wire, sender) = (&served.wire, connect(served.address()).await);
-    let mut requests = Vec::new();
-    for _ in 0..100 {
-        requests.push(prewrite(wire, &["a"], wire.timestamp().await).await);
+    // A write that ends before the timer's next tick succeeds, so a fast disk may need several rounds.
+    let (began, mut is_given_up) = (Instant::now(), false);
+    while !is_given_up {
+        assert!(began.elapsed() < Duration::from_secs(60), "no write is given up at its deadline");
+        let mut requests = Vec::new();
+        for _ in 0..100 {
+            requests.push(prewrite(wire, &["a"], wire.timestamp().await).await);
+        }
+        let write =
+            async |request: &PrewriteRequest| call(&mut sender.clone(), "KvPrewrite", "1n", request.clone()).await;
+        let codes = futures_util::future::join_all(requests.iter().map(write)).await;
+        assert!(codes.iter().all(|code| matches!(code, Code::Ok | Code::DeadlineExceeded)), "{codes:?}");
+        is_given_up = codes.contains(&Code::DeadlineExceeded);
+        for PrewriteRequest { context, start_version, .. } in requests {
+            let rollback = BatchRollbackRequest { context, start_version, keys: vec!["a".into()] };
+            assert_eq!(wire.kv::<BatchRollbackResponse>("KvBatchRollback", rollback).await, Default::default());
+        }
+        assert!(locks(wire).await.is_empty());
     }
-    let write = async |request: &PrewriteRequest| call(&mut sender.clone(), "KvPrewrite", "1n", request.clone()).await;
-    let codes = futures_util::future::join_all(requests.iter().map(write)).await;
-    assert!(codes.iter().all(|code| matches!(code, Code::Ok | Code::DeadlineExceeded)), "{codes:?}");
-    for PrewriteRequest { context, start_version, .. } in requests {
-        let rollback = BatchRollbackRequest { context, start_version, keys: vec!["a".into()] };
-        assert_eq!(wire.kv::<BatchRollbackResponse>("KvBatchRollback", rollback).await, Default::default());
-    }
-    assert!(locks(wire).await.is_empty());
     locked(wire, &["a"]).await;
 }
