@@ -1,7 +1,6 @@
 //! Tests of the command line: output, exit codes and error messages.
 
 use std::net::TcpListener;
-use std::time::{Duration, Instant};
 
 use kontiki_api::rpc::{PutRequest, RangeRequest};
 
@@ -268,28 +267,15 @@ async fn a_log_whose_headers_are_all_lost_is_told_with_its_path() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_state_file_without_a_header_is_told_or_made_anew_and_never_served() {
+async fn a_state_file_without_a_header_is_rebuilt_from_the_log() {
     let mut cluster = with_data().await;
     let state = cluster.data_dir(0).join("member/state/state.redb");
     let mut bytes = std::fs::read(&state).unwrap();
     let header = bytes.len().min(64 << 10);
     bytes[..header].fill(0x5a);
     std::fs::write(&state, bytes).unwrap();
-    cluster.spawn(0);
-    let deadline = Instant::now() + support::PATIENCE;
-    loop {
-        if cluster.exited(0).is_some() {
-            let text = cluster.log(0);
-            assert!(text.contains("state.redb") || text.contains("state file"), "{text}");
-            assert!(!text.contains("panicked"), "{text}");
-            return;
-        }
-        if cluster.is_healthy(0).await {
-            break;
-        }
-        assert!(Instant::now() < deadline, "the member neither ends nor serves: {}", cluster.log(0));
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    cluster.start_member(0).await;
+    cluster.wait_logged(0, "the state file is corrupt").await;
     let get = RangeRequest { key: "boat".into(), ..RangeRequest::default() };
     assert_eq!(cluster.kv(0).range(get).await.unwrap().into_inner().kvs[0].value.as_ref(), b"Fram");
 }
