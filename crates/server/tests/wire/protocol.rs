@@ -6,9 +6,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tonic::Request;
 use tonic::metadata::MetadataValue;
-use tonic::transport::Endpoint;
 
 use crate::harness::{Member, get, put, range, soon};
+use crate::raw::{PING, Raw, frame};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn metadata_is_understood() {
@@ -96,14 +96,23 @@ async fn garbage_harms_nobody() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_silent_client_is_asked_and_stays() {
+    const ACK: u8 = 1;
     let member = Member::start_with(|options| {
         options.keepalive_interval = Duration::from_millis(50);
-        options.keepalive_timeout = Duration::from_millis(500);
+        options.keepalive_timeout = Duration::from_secs(2);
     })
     .await;
-    let endpoint = Endpoint::from_shared(format!("http://{}", member.address)).unwrap();
-    let channel = endpoint.connect().await.unwrap();
-    tokio::time::sleep(Duration::from_millis(400)).await;
-    kontiki_api::rpc::kv_client::KvClient::new(channel).range(get("a")).await.unwrap();
+    // A gRPC library would hide the pings, and would replace a closed connection.
+    let mut raw = Raw::open(member.address).await;
+    let mut pings = 0;
+    // The second ping follows the timeout of the first one.
+    while pings < 2 {
+        let (kind, flags, _, content) = soon(raw.next()).await.expect("a client that answers pings stays connected");
+        if kind == PING && flags & ACK == 0 {
+            raw.0.write_all(&frame(PING, ACK, 0, &content)).await.unwrap();
+            pings += 1;
+        }
+    }
+    drop(raw);
     member.stop().await;
 }
