@@ -206,7 +206,7 @@ async fn a_leader_that_is_removed_says_so_and_ends_and_may_come_back_as_somebody
     let gone = cluster.id(leader);
     let mut failed = cluster.store(leader).failed();
     let left = cluster.store(leader).member_remove(gone).await.unwrap();
-    assert!(left.member.is_none() || left.members.iter().all(|member| member.id != gone));
+    assert!(left.members.iter().all(|member| member.id != gone));
     assert_eq!(left.members.len(), 2);
     let reason = timeout(TIMEOUT, failed.wait_for(Option::is_some)).await.unwrap().unwrap().clone();
     assert!(matches!(reason, Some(StopReason::Removed { member, .. }) if member == gone), "{reason:?}");

@@ -19,7 +19,7 @@ async fn http_may_have_a_port_of_its_own() {
     tokio::io::AsyncWriteExt::write_all(&mut socket, b"GET /health HTTP/1.1\r\nHost: x\r\n\r\n").await.unwrap();
     let mut answer = Vec::new();
     let ended = crate::harness::soon(tokio::io::AsyncReadExt::read_to_end(&mut socket, &mut answer)).await;
-    assert!(ended.is_err() || answer.is_empty(), "{answer:?}");
+    assert!(answer.is_empty(), "{answer:?}, then {ended:?}");
     member.stop().await;
 }
 
