@@ -151,6 +151,12 @@ fn a_file_cut_short_or_made_longer_is_refused() {
 fn files_of_chance_are_read_without_harm() {
     let folder = Folder::new();
     let whole = file_of(&blobs(3, 5));
+    // The digest is skipped, so the parts must protect themselves, and no length in them may be trusted.
+    let read = |bytes: &[u8]| {
+        let summary = SnapshotFile::open(&folder.file(bytes), false, &mut |_| ())?.summary(&mut |_| ());
+        summary.map(|summary| (summary.header, summary.hash, summary.versions))
+    };
+    let (intact, mut refused) = (read(&whole).unwrap(), 0);
     let mut random = kontiki_world::Random::new(7);
     for _ in 0..500 {
         let mut bytes = whole.clone();
@@ -159,11 +165,12 @@ fn files_of_chance_are_read_without_harm() {
             bytes[at] = random.below(256) as u8;
         }
         let cut = bytes.len() - SECTOR * random.below(3) as usize;
-        // The digest is skipped, so the parts must protect themselves, and no length in them may be trusted.
-        if let Ok(file) = SnapshotFile::open(&folder.file(&bytes[..cut]), false, &mut |_| ()) {
-            let _ = file.summary(&mut |_| ());
+        match read(&bytes[..cut]) {
+            Ok(found) => assert_eq!(found, intact, "only the padding and the digest may be damaged"),
+            Err(_) => refused += 1,
         }
     }
+    assert!(refused > 0, "no damage was detected");
 }
 
 #[test]
