@@ -79,6 +79,32 @@ proptest! {
         }
     }
 
+    /// Random bytes almost never form a valid record of entries, so this test begins with one.
+    #[test]
+    fn payloads_are_read_only_at_their_exact_length(
+        payloads in proptest::collection::vec(proptest::collection::vec(any::<u8>(), 0..20), 1..9),
+    ) {
+        let mut bytes: Vec<u8> = Vec::new();
+        for payload in &payloads {
+            bytes.extend_from_slice(&(payload.len() as u32).to_le_bytes());
+            bytes.extend_from_slice(payload);
+        }
+        let mut row = Vec::new();
+        let at = format::record::put_entries(&mut row, G1, &entry(1, 1, ""), false);
+        format::record::set_extent(&mut row, at, payloads.len() as u32, bytes.len() as u32);
+        let head = sealed(&row, (32 + row.len() + bytes.len()).next_multiple_of(8) as u32, 1);
+        let header = BatchHeader::expect(&head, SEAL, 64, u64::MAX, 1).unwrap();
+        let records = directory(&header, &head).unwrap();
+        let [Record::Entries(body)] = &records[..] else { panic!("{records:?}") };
+        prop_assert!(body.check(&head, SEAL, 64, 1).is_err(), "the batch ends before its payloads");
+        let mut found: Vec<Vec<u8>> = Vec::new();
+        body.entries(&Bytes::from(bytes.clone()), |entry| found.push(entry.payload.to_vec())).unwrap();
+        prop_assert_eq!(found, payloads);
+        prop_assert!(body.entries(&Bytes::copy_from_slice(&bytes[..bytes.len() - 1]), drop).is_err());
+        bytes.push(0);
+        prop_assert!(body.entries(&Bytes::from(bytes), drop).is_err());
+    }
+
     #[test]
     fn any_payloads_are_read_or_refused(bytes in proptest::collection::vec(0..9u8, 0..200), count in 1..9u32) {
         let mut row = Vec::new();
