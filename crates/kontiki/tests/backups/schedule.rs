@@ -224,6 +224,7 @@ async fn what_root_saves_belongs_to_the_owner_of_the_folder() {
     }
     folder.now(&Cluster::start(1, &[]).await, &[]);
     let files = folder.files("backups");
+    assert!(!files.is_empty(), "no backup was saved");
     for path in files.iter().flat_map(|file| file.ancestors().take(3)) {
         let found = path.metadata().unwrap();
         assert_eq!((found.uid(), found.gid(), found.mode() & 0o077), (4321, 8765, 0), "{}", path.display());

@@ -28,7 +28,9 @@ fn a_reader_never_sees_half_a_transaction() {
     let (reader, done) = (machine.kv.reader(), AtomicBool::new(false));
     let read = || {
         let mut last = 0;
-        while !done.load(Ordering::SeqCst) {
+        let mut is_done = false;
+        while !is_done {
+            is_done = done.load(Ordering::SeqCst);
             let (all, revision) = reader.range(&get("\0", "\0")).unwrap();
             assert_eq!((all.kvs.len(), all.count), (ALIVE as usize + 2, i64::from(ALIVE) + 2));
             assert_eq!(all.kvs[0].value, all.kvs.last().unwrap().value);

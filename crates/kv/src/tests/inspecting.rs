@@ -91,7 +91,9 @@ fn a_scrub_on_another_thread_reports_no_false_damage() {
     let done = AtomicBool::new(false);
     std::thread::scope(|scope| {
         scope.spawn(|| {
-            while !done.load(Ordering::SeqCst) {
+            let mut is_done = false;
+            while !is_done {
+                is_done = done.load(Ordering::SeqCst);
                 assert_eq!(scrub.next(16_384).unwrap().mended, 0);
             }
         });

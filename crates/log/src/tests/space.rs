@@ -77,7 +77,10 @@ fn a_disk_may_be_full_at_any_byte() {
     for bytes in (0..30_000).step_by(777) {
         let disk = Arc::new(SimDisk::new(1));
         disk.full(Some(bytes));
-        let Ok((mut log, _)) = open(&disk, with_reserve()) else { continue };
+        let Ok((mut log, _)) = open(&disk, with_reserve()) else {
+            assert!(bytes < 20_000, "the log does not open with {bytes} free bytes");
+            continue;
+        };
         let mut durable = 0;
         for index in 1..=40 {
             make_reserve(&mut log);

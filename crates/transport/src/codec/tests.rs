@@ -193,7 +193,9 @@ fn every_kind_of_frame_is_these_bytes() {
 fn payloads_are_slices_of_the_frame() {
     let bytes = encoded(&append());
     let range = bytes.as_ptr_range();
-    for payload in decode(bytes).unwrap().payloads() {
+    let frame = decode(bytes).unwrap();
+    assert_eq!(frame.payloads().len(), 3);
+    for payload in frame.payloads() {
         assert!(range.contains(&payload.as_ptr()) || payload.is_empty());
     }
 }
