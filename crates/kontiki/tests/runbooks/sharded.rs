@@ -171,6 +171,8 @@ async fn a_store_is_down_comes_back_damaged_and_is_then_full() {
     .await;
     shell.until(&corruption.commands(), |is_healthy, _| is_healthy);
     shell.until(&down.commands(), |is_healthy, _| is_healthy);
+    let repaired = wait_for(async || raw.get("large").await.map_err(|error| format!("{error:?}"))).await;
+    assert!(repaired.unwrap() == value, "the value differs after the repair");
 
     let mut full = runbook("store-full");
     stores[2].end(Signal::TERM);

@@ -90,7 +90,9 @@ fn pending_heads_have_no_visible_effect() {
             0 => machine = machine.crash_after_checkpoint(),
             1 => {
                 let revision = machine.kv.revision();
-                let _ = machine.apply(&Command::Compact { revision });
+                if revision > machine.kv.compacted() {
+                    machine.must(&Command::Compact { revision });
+                }
             }
             2 => machine = received(&mut machine),
             3..=9 => machine.checkpoint(),
