@@ -123,7 +123,7 @@ async fn a_superuser_s_member_uses_another_user_s_files_with_a_warning() {
     let mut cluster = stopped().await;
     let file = cluster.data_dir(0).join("member/identity");
     if std::os::unix::fs::chown(&file, Some(12_345), None).is_err() {
-        return; // only root can change the owner of files
+        return eprintln!("skipped: only root can change the owner of a file");
     }
     let log = started(&mut cluster).await;
     assert!(log.contains("user 12345") && log.contains("chown"), "{log}");

@@ -168,7 +168,7 @@ async fn what_root_restores_belongs_to_the_owner_of_the_place() {
     let dir = cluster.directory();
     fs::create_dir(dir.join("home")).unwrap();
     if chown(dir.join("home"), Some(12_345), Some(54_321)).is_err() {
-        return; // only root can give files away
+        return eprintln!("skipped: only root can change the owner of a file");
     }
     told(dir, &["snapshot", "restore", "s.db", "--data-dir=home/new/data", "--wal-dir=log"]);
     let segment = fs::read_dir(dir.join("log")).unwrap().next().unwrap().unwrap().path();

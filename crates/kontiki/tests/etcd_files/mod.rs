@@ -162,7 +162,7 @@ fn what_root_imports_belongs_to_the_owner_of_its_place() {
     let dir = cluster.directory();
     fs::create_dir_all(dir.join("package/data/lost+found")).unwrap();
     if chown(dir.join("package"), Some(12_345), None).and(chown(dir.join("3.5/member"), Some(777), None)).is_err() {
-        return; // only root can give files away
+        return eprintln!("skipped: only root can change the owner of a file");
     }
     import(dir, &["3.5", "--into=package/data"]);
     import(dir, &["3.5", "--into=elsewhere"]);

@@ -149,7 +149,7 @@ fn whose_files_are_used() {
 fn the_superuser_uses_another_user_s_directory_and_says_so() {
     let (_temporary, dir, file) = with_file(0o755, 0o600);
     if chown(&dir, Some(12_345), None).is_err() {
-        return; // only the superuser can give files away
+        return eprintln!("skipped: only root can change the owner of a file");
     }
     chown(&file, Some(12_345), None).unwrap();
     let reviewed = all(&dir).unwrap();
