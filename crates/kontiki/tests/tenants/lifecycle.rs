@@ -242,6 +242,7 @@ async fn limits_hold_for_their_tenant_alone() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn websockets_are_counted_for_each_tenant_and_pages_change_no_tenant() {
+    kontiki_server::raise_open_files_limit().unwrap(); // the tests in this process share the limit
     let site = Site::start(1, &[]).await;
     ["greedy", "other"].into_iter().for_each(|name| drop(site.told(&format!("tenant create {name}"))));
     let send = |request: &str, headers: &str| {

@@ -264,7 +264,8 @@ async fn leases_roles_and_alarms_have_limits() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_idle_connection_with_a_watch_takes_at_most_32_kib() {
-    const CONNECTIONS: u64 = 700; // below the usual limit of open files
+    const CONNECTIONS: u64 = 700;
+    kontiki_server::raise_open_files_limit().unwrap(); // the tests in this process share the limit
     let host = Host::start(&[]).await;
     let mut open = Vec::new();
     let mut before = 0;

@@ -99,10 +99,11 @@ async fn a_head_that_comes_drop_by_drop_is_not_waited_for() {
 /// Connections without any bytes are closed after some time, and do not disturb others.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn five_thousand_idle_connections_are_closed_in_time() {
-    kontiki_server::raise_open_files_limit().unwrap();
+    // Both ends of each connection are in this process, and the other tests need files too.
+    let count = kontiki_server::raise_open_files_limit().unwrap().map_or(5000, |files| (files / 3).min(5000));
     let member = Member::start_with(|options| options.limits.first_words = Duration::from_secs(3)).await;
     let mut idle = Vec::new();
-    for _ in 0..5000 {
+    for _ in 0..count {
         idle.push(soon(TcpStream::connect(member.address)).await.unwrap());
     }
     let began = Instant::now();
@@ -114,7 +115,7 @@ async fn five_thousand_idle_connections_are_closed_in_time() {
     assert!(began.elapsed() < effort::time_limit(Duration::from_secs(15)), "{:?}", began.elapsed());
     let silent = member.get("/metrics").await.body;
     let silent = silent.lines().find(|line| line.contains("outcome=\"silent\"")).map(str::to_owned).unwrap();
-    assert!(silent.ends_with(" 5000"), "{silent}");
+    assert!(silent.ends_with(&format!(" {count}")), "{silent}");
     member.stop().await;
 }
 
