@@ -1,4 +1,4 @@
-//! Keeps `docs/internals/raft-bugs.md` and `docs/internals/raft-rules.md` true: no id is missing or told twice, and
+//! Keeps `crates/raft/tests/raft-bugs.md` and `crates/raft/tests/raft-rules.md` true: no id is missing or told twice, and
 //! what a row points at exists. The points that can be checked stand in backticks:
 //!
 //! | pointer | what must exist |
@@ -14,12 +14,12 @@ use std::fmt;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The groups of mistakes in `docs/internals/raft-bugs.md`, and how many each has.
+/// The groups of mistakes in `crates/raft/tests/raft-bugs.md`, and how many each has.
 const GROUPS: [(char, u32); 9] =
     [('M', 37), ('V', 30), ('C', 21), ('L', 25), ('R', 19), ('S', 19), ('D', 18), ('T', 6), ('G', 11)];
 
-const BUGS: &str = "docs/internals/raft-bugs.md";
-const RULES: &str = "docs/internals/raft-rules.md";
+const BUGS: &str = "crates/raft/tests/raft-bugs.md";
+const RULES: &str = "crates/raft/tests/raft-rules.md";
 
 /// What was checked, if nothing was wrong.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -382,13 +382,13 @@ mod tests {
         let rules = "| AE1 | a | `rule quorum.rs::nothing_like_it` | |\n";
         let problems = check_text(bugs, rules);
         for expected in [
-            "docs/internals/raft-bugs.md:1: C01: there is no script crates/raft/tests/scripts/nobody_wrote_this.txt",
-            "docs/internals/raft-bugs.md:2: C01 stands in line 1 already",
-            "docs/internals/raft-bugs.md:2: C01: has neither a pointer nor a sentence as evidence",
-            "docs/internals/raft-bugs.md:3: X1 is no id of the catalogue",
-            "docs/internals/raft-bugs.md: C02 is missing",
-            "docs/internals/raft-rules.md:1: AE1: quorum.rs defines no nothing_like_it",
-            "docs/internals/raft-rules.md:1: AE1: names no test or script",
+            "crates/raft/tests/raft-bugs.md:1: C01: there is no script crates/raft/tests/scripts/nobody_wrote_this.txt",
+            "crates/raft/tests/raft-bugs.md:2: C01 stands in line 1 already",
+            "crates/raft/tests/raft-bugs.md:2: C01: has neither a pointer nor a sentence as evidence",
+            "crates/raft/tests/raft-bugs.md:3: X1 is no id of the catalogue",
+            "crates/raft/tests/raft-bugs.md: C02 is missing",
+            "crates/raft/tests/raft-rules.md:1: AE1: quorum.rs defines no nothing_like_it",
+            "crates/raft/tests/raft-rules.md:1: AE1: names no test or script",
         ] {
             assert!(problems.lines().any(|problem| problem == expected), "{expected}\nis not among\n{problems}");
         }

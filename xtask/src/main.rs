@@ -20,7 +20,7 @@ tasks:
   compatibility [--check]
                       write docs/etcd/compatibility.md from the code's tables and crates/kontiki/src/compatibility/;
                       --check only compares
-  evidence            check that docs/internals/raft-bugs.md and docs/internals/raft-rules.md point at what exists
+  evidence            check that crates/raft/tests/raft-bugs.md and crates/raft/tests/raft-rules.md point at what exists
   excerpts [--check]  copy the lines of the Raft core that the playground shows; --check only compares
   modules [--check]   build the playground's WebAssembly modules; --check only compares
   mutants [flags]     change the source in small ways and list the changes that no test notices (docs/internals/testing.md)
