@@ -15,7 +15,7 @@ export const SEARCH_TERMS = {
 
   "high availability": ["concepts/high-availability"],
   "multi-tenancy": ["concepts/tenants|etcd/tenants"],
-  "rate limit": ["etcd/tenants/limits"],
+  "rate limit": ["etcd/tenants/isolate"],
   "CDC": ["sharded/change-feed"],
   "change data capture": ["sharded/change-feed"],
   "glossary": ["concepts/glossary"],
