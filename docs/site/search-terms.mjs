@@ -24,7 +24,7 @@ export const SEARCH_TERMS = {
   "RBAC": ["etcd/access-control", "sharded/access"],
   "renew certificates": ["sharded/renew-certificates"],
 
-  "hardware requirements": ["etcd/hardware", "sharded/hardware"],
+  "hardware requirements": ["hardware"],
   "migration": ["etcd/move-from-etcd"],
   "migrate from TiKV": ["sharded/move-from-tikv"],
   "rolling upgrade": ["etcd/upgrade|sharded/upgrade"],
