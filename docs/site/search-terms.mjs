@@ -13,6 +13,16 @@ export const SEARCH_TERMS = {
   "disk full": ["etcd/runbooks/disk-full"],
   "clock skew": ["etcd/runbooks/clock-skew", "sharded/runbooks/clock-skew"],
 
+  "request timed out": ["faq"],
+  "context deadline exceeded": ["faq"],
+  "etcdserver: no leader": ["faq"],
+  "database space exceeded": ["faq|etcd/runbooks/disk-full"],
+  "required revision has been compacted": ["faq"],
+  "too many requests": ["faq"],
+  "request is too large": ["faq"],
+
+  "production": ["etcd/bootstrap", "sharded/production"],
+  "monitoring": ["monitoring"],
   "high availability": ["concepts/high-availability"],
   "multi-tenancy": ["concepts/tenants|etcd/tenants"],
   "rate limit": ["etcd/tenants/isolate"],
