@@ -7,7 +7,7 @@
 //! the driver; in the tests, it is a whole cluster in one thread.
 //!
 //! Sections such as §3.4 are those of Diego Ongaro's dissertation, *Consensus: Bridging Theory and Practice*. Names
-//! such as `bug C17` refer to `docs/internals/raft-bugs.md`, which lists bugs of other Raft implementations.
+//! such as `bug C17` refer to `crates/raft/tests/raft-bugs.md`, which lists bugs of other Raft implementations.
 //!
 //! # Elections
 //!
@@ -190,7 +190,7 @@
 //! 6. `log_view.rs`, `membership.rs`, `durability.rs`, `quorum.rs` and `timer.rs`: the data structures below.
 //!
 //! Each script in `tests/scripts/` shows one situation with its messages, among them the figures of the dissertation.
-//! `docs/internals/raft-rules.md` lists each rule of Raft with its code and its tests.
+//! `crates/raft/tests/raft-rules.md` lists each rule of Raft with its code and its tests.
 
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]
