@@ -4,6 +4,7 @@ use std::error::Error;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use http::header::{AUTHORIZATION, CONNECTION, CONTENT_LENGTH, DATE, HOST};
 use http_body_util::{BodyExt as _, Full, Limited, StreamBody};
 use hyper_util::rt::TokioIo;
@@ -65,24 +66,26 @@ impl Request<'_> {
     }
 
     /// The same with a body.
-    pub async fn send_with(
-        &self,
-        address: &Address,
-        tls: Option<&ConnectorFiles>,
+    pub fn send_with<'a>(
+        &'a self,
+        address: &'a Address,
+        tls: Option<&'a ConnectorFiles>,
         body: Body,
-    ) -> Result<Response, String> {
-        let asked = timeout(self.timeout, async {
-            let mut wire = address.open(None).await?;
-            if let Some(files) = tls {
-                let connector = Connector::for_http1(files.clone())?;
-                wire = Box::new(Explained::from(connector.connect(address.host(), wire, self.timeout).await?));
-            }
-            self.exchange(wire, &address.uri(false).replace("http://", ""), body).await
-        });
-        let answered = asked.await.map_err(|_| format!("no response within {:?}", self.timeout))?;
-        answered.map_err(|error| match error.source() {
-            Some(cause) => format!("{error}: {cause}"),
-            None => error.to_string(),
+    ) -> BoxFuture<'a, Result<Response, String>> {
+        Box::pin(async move {
+            let asked = timeout(self.timeout, async {
+                let mut wire = address.open(None).await?;
+                if let Some(files) = tls {
+                    let connector = Connector::for_http1(files.clone())?;
+                    wire = Box::new(Explained::from(connector.connect(address.host(), wire, self.timeout).await?));
+                }
+                self.exchange(wire, &address.uri(false).replace("http://", ""), body).await
+            });
+            let answered = asked.await.map_err(|_| format!("no response within {:?}", self.timeout))?;
+            answered.map_err(|error| match error.source() {
+                Some(cause) => format!("{error}: {cause}"),
+                None => error.to_string(),
+            })
         })
     }
 

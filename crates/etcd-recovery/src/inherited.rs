@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use kontiki_code_size::CollectTree;
 use serde::{Deserialize, Serialize};
 
 use crate::names::{BackupName, SegmentName, Timeline};
@@ -53,7 +54,7 @@ impl Inherited {
         let json = Json {
             format: FORMAT,
             backups: self.backups.iter().map(ToString::to_string).collect(),
-            changes: self.changes.iter().map(|(timeline, last)| (timeline.to_string(), *last)).collect(),
+            changes: self.changes.iter().map(|(timeline, last)| (timeline.to_string(), *last)).collect_map(),
             proven: self.proven.iter().map(ToString::to_string).collect(),
         };
         serde_json::to_vec_pretty(&json).expect("strings and numbers can always be written")

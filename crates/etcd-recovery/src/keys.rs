@@ -1,6 +1,8 @@
 //! Notices when those who write backups have different keys. The newest backups of a lineage show which keys it has.
 //! Those of `backup now` count only where there are no others, so that a command cannot stop the schedule.
 
+use kontiki_code_size::ColdSort;
+
 use crate::error::BackupError;
 use crate::repository::{Backup, RECEIPT, Repository};
 use crate::shared::BackupState;
@@ -30,7 +32,7 @@ pub(crate) fn check_writer(shared: &BackupState, lineage: u64) -> Result<(), Bac
         let backups = scheduled(&repository.backups()?.good);
         found.extend(backups.iter().map(|backup| (backup.name.time, repository.backup_path(&backup.name, RECEIPT))));
     }
-    found.sort_unstable();
+    found.cold_sort();
     destination.check_key(&mut found.into_iter().rev().map(|(_, path)| path))?;
     Ok(())
 }

@@ -7,6 +7,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use kontiki_code_size::CollectTree;
+
 use crate::error::BackupError;
 use crate::inherited::{self, Inherited};
 use crate::names::{Branch, RepositoryName, SegmentName, Timeline};
@@ -148,7 +150,7 @@ pub fn before_lineage(shared: &BackupState) -> Result<(Repository, Option<Past>)
     let mut line =
         lines(&backups.good, &segments).into_iter().find(|line| line.iter().any(is_newest)).unwrap_or_default();
     // Timelines of members that were replaced come before the newest of ours. Later ones are another cluster's.
-    let earlier: BTreeSet<_> = line.iter().take_while(|it| !is_newest(it)).map(|it| it.name.timeline).collect();
+    let earlier = line.iter().take_while(|it| !is_newest(it)).map(|it| it.name.timeline).collect_set();
     line.retain(|it| is_newest(it) || it.name.timeline.is_none() || earlier.contains(&it.name.timeline));
     let last_timeline: Vec<Backup> = line.iter().copied().filter(is_newest).collect();
     let past = Past::compare(shared, &repository, &last_timeline, &segments)?;
@@ -157,9 +159,9 @@ pub fn before_lineage(shared: &BackupState) -> Result<(Repository, Option<Past>)
     }
     let revision = shared.store.reader().revision();
     line.retain(|backup| backup.name.revision <= revision);
-    let proven: BTreeSet<Timeline> = line.iter().filter_map(own).collect();
+    let proven: BTreeSet<Timeline> = line.iter().filter_map(own).collect_set();
     let mut inherited =
-        Inherited { backups: line.iter().map(|backup| backup.name).collect(), proven, ..Inherited::default() };
+        Inherited { backups: line.iter().map(|backup| backup.name).collect_set(), proven, ..Inherited::default() };
     // A former leader may still be writing one.
     inherited
         .backups

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use kontiki_backups::destination::Destination;
+use kontiki_code_size::CollectTree;
 
 use crate::error::BackupError;
 use crate::names::{BackupName, RepositoryName, SegmentName};
@@ -65,7 +66,7 @@ fn without_lineage(repository: &Repository, heirs: &[&Lineage]) -> Result<Vec<Li
         let last = revisions.chain(heir.segments.iter().map(|name| name.last)).max().unwrap_or(0);
         // If a member of an earlier version has led since, the latest changes are only here.
         let further: BTreeSet<_> =
-            segments.iter().filter(|name| name.last > last).map(|name| Some(name.timeline)).collect();
+            segments.iter().filter(|name| name.last > last).map(|name| Some(name.timeline)).collect_set();
         inherited.extend(heir.repository.inherited.backups.iter().filter(|name| !further.contains(&name.timeline)));
     }
     good.retain(|backup| !inherited.contains(&backup.name));

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki_backups::Host;
+use kontiki_code_size::CollectTree;
 use kontiki_kv::{AuthCommand, Command, JournalEntry};
 use kontiki_store::{RecordedChange, Store};
 use kontiki_sync::{Mutex, MutexGuard};
@@ -220,6 +221,6 @@ fn statements(store: &Store, time: u64) -> Result<[Note; 2], BackupError> {
     let index = start.index;
     let revision = start.revision + 1;
     let note = |what| Note { index, time, revision, made_revision: false, what: Some(what) };
-    Ok([What::Accounts(Accounts { commands }), What::Leases(Leases { ttls: start.leases.into_iter().collect() })]
+    Ok([What::Accounts(Accounts { commands }), What::Leases(Leases { ttls: start.leases.into_iter().collect_map() })]
         .map(note))
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kontiki_backups::destination::{Destination, PART};
+use kontiki_code_size::{ColdSort, CollectTree};
 
 use crate::error::BackupError;
 use crate::inherited::{self, Inherited};
@@ -102,7 +103,7 @@ impl Repository {
     pub fn all(destination: &Arc<dyn Destination>) -> Result<Vec<RepositoryName>, BackupError> {
         let mut names: Vec<_> =
             destination.list("")?.directories.iter().filter_map(|name| RepositoryName::read(name)).collect();
-        names.sort();
+        names.cold_sort();
         Ok(names)
     }
 
@@ -180,7 +181,7 @@ impl Repository {
     pub fn backups(&self) -> Result<Backups, BackupError> {
         let directory = format!("{}/backups/", self.name);
         let listing = self.destination.list(&directory)?;
-        let files: BTreeMap<String, u64> = listing.files.into_iter().collect();
+        let files: BTreeMap<String, u64> = listing.files.into_iter().collect_map();
         let mut backups = if self.is_heir() { self.former().backups()? } else { Backups::default() };
         backups.good.retain(|backup| self.inherited.backups.contains(&backup.name));
         backups.unfinished.retain(|(name, _)| self.inherited.backups.contains(name));
@@ -195,7 +196,7 @@ impl Repository {
                 backups.good.push(Backup { name, bytes, is_measured: !listing.encrypted.contains(file) });
             }
         }
-        backups.good.sort_by_key(|backup| backup.name);
+        backups.good.cold_sort_by_key(|backup| backup.name);
         Ok(backups)
     }
 
@@ -211,7 +212,7 @@ impl Repository {
             let part = file.strip_suffix(PART).and_then(SegmentName::read);
             segments.unfinished.extend(part.map(|name| (name, format!("{directory}{file}"))));
         }
-        segments.whole.sort();
+        segments.whole.cold_sort();
         Ok(segments)
     }
 }

@@ -5,6 +5,7 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use kontiki_allocator as _;
 use kontiki_cli::file_kinds::is_store_dir;
 use kontiki_cli::inspect::{CheckArgs, DumpArgs};
 use kontiki_etcd_member::version;
@@ -27,9 +28,6 @@ mod start;
 
 /// The commit from which this program was built; see `build.rs`.
 const COMMIT: &str = env!("KONTIKI_COMMIT");
-
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 #[derive(Parser)]
 #[command(

@@ -48,6 +48,8 @@ const FLOORS: &[(&str, u8)] = &[
     ("pages", 1),
     ("etcd-files", 1),
     ("sync", 0),
+    ("code-size", 0),
+    ("allocator", 0),
 ];
 
 /// Arrows that tests need and the plan forbids, each with its reason.

@@ -2,6 +2,7 @@
 //! stable.
 
 use kontiki_cli::disk_speed::Disk;
+use kontiki_code_size::ColdSort;
 use serde::Serialize;
 
 use super::args::Operation;
@@ -204,7 +205,7 @@ impl Figures {
 fn error_texts(tally: &Tally) -> Vec<ErrorText> {
     let mut texts: Vec<ErrorText> =
         tally.errors.iter().map(|(text, count)| ErrorText { text: text.clone(), count: *count }).collect();
-    texts.sort_by_key(|error| std::cmp::Reverse(error.count));
+    texts.cold_sort_by_key(|error| std::cmp::Reverse(error.count));
     texts
 }
 
@@ -299,7 +300,7 @@ pub mod tests {
         let report = json("mixed --rate 60");
         let mut top =
             ["format", "settings", "environment", "servers", "members", "disk", "interrupted", "result", "processes"];
-        top.sort_unstable();
+        top.cold_sort();
         assert_eq!(names(&report), top);
         for (path, expected) in [
             ("/format", 1.into()),

@@ -6,6 +6,7 @@ use std::collections::{HashMap, HashSet};
 use std::io;
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use kontiki_sync::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
@@ -77,22 +78,24 @@ impl Links {
     }
 
     /// Passes on what arrives at `port` to the member, which listens at `inner`.
-    pub async fn open(&self, member: usize, port: u16, inner: u16) -> io::Result<Door> {
-        let listener = TcpListener::bind(("127.0.0.1", port)).await?;
-        let shared = Arc::clone(&self.0);
-        Ok(Door(tokio::spawn(async move {
-            let mut connections = JoinSet::new(); // all end when this task is aborted
-            loop {
-                tokio::select! {
-                    accepted = listener.accept() => {
-                        let Ok((stream, _)) = accepted else { continue };
-                        let shared = Arc::clone(&shared);
-                        connections.spawn(async move { drop(carry(stream, member, inner, &shared).await) });
+    pub fn open(&self, member: usize, port: u16, inner: u16) -> BoxFuture<'_, io::Result<Door>> {
+        Box::pin(async move {
+            let listener = TcpListener::bind(("127.0.0.1", port)).await?;
+            let shared = Arc::clone(&self.0);
+            Ok(Door(tokio::spawn(async move {
+                let mut connections = JoinSet::new(); // all end when this task is aborted
+                loop {
+                    tokio::select! {
+                        accepted = listener.accept() => {
+                            let Ok((stream, _)) = accepted else { continue };
+                            let shared = Arc::clone(&shared);
+                            connections.spawn(async move { drop(carry(stream, member, inner, &shared).await) });
+                        }
+                        Some(_) = connections.join_next() => {}
                     }
-                    Some(_) = connections.join_next() => {}
                 }
-            }
-        })))
+            })))
+        })
     }
 }
 

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use futures_util::future::{join_all, select_all};
 use kontiki_shards::{Client, ClusterStatus, Node, Placement, Request, Response, Service as _, Span, StoreStatus};
 use kontiki_tikv::Remote;
@@ -74,13 +75,15 @@ impl Stores {
     }
 
     /// Starts all stores, and waits until every range has its replicas.
-    pub async fn start_all(&mut self) -> Result<(), DemoError> {
-        let late = DemoError::Stores(format!(
-            "the stores were not ready within {} s; their logs are in {}",
-            READY_TIMEOUT.as_secs(),
-            self.directory.display()
-        ));
-        timeout(READY_TIMEOUT, self.start_in_order()).await.map_err(|_| late)?
+    pub fn start_all(&mut self) -> BoxFuture<'_, Result<(), DemoError>> {
+        Box::pin(async move {
+            let late = DemoError::Stores(format!(
+                "the stores were not ready within {} s; their logs are in {}",
+                READY_TIMEOUT.as_secs(),
+                self.directory.display()
+            ));
+            timeout(READY_TIMEOUT, self.start_in_order()).await.map_err(|_| late)?
+        })
     }
 
     /// New stores join one after the other, so that their IDs are the numbers in their names.
@@ -124,30 +127,33 @@ impl Stores {
     }
 
     /// Starts a store that does not run.
-    pub async fn start(&mut self, store: usize) -> Result<(), DemoError> {
-        let assignment = &self.assignments[store];
-        let failed = |error: std::io::Error| DemoError::Stores(format!("cannot start {}: {error}", assignment.name));
-        let inner = if self.links.is_some() { free_port()? } else { assignment.peer_port };
-        let door = match &self.links {
-            Some(links) => Some(links.open(store, assignment.peer_port, inner).await.map_err(failed)?),
-            None => None,
-        };
-        let mut flags = vec![
-            "store".to_owned(),
-            format!("--data-dir={}", assignment.data_dir(&self.directory).display()),
-            format!("--listen={}", self.address(store)),
-            format!("--peer-listen=127.0.0.1:{inner}"),
-            format!("--peer-advertise={}", assignment.peer_url()),
-            format!("--log-outputs={}", self.directory.join(format!("{}.log", assignment.name)).display()),
-            "--log-format=console".to_owned(),
-        ];
-        let others = (0..self.count()).filter(|other| *other != store && !self.is_new(*other));
-        flags.extend(others.map(|other| format!("--join={}", self.address(other))));
-        flags.extend(self.zone(store).map(|zone| format!("--zone={zone}")));
-        flags.extend(self.flags.iter().cloned());
-        self.paused[store] = false;
-        self.running[store] = Some((Process::start(&flags).map_err(failed)?, door));
-        Ok(())
+    pub fn start(&mut self, store: usize) -> BoxFuture<'_, Result<(), DemoError>> {
+        Box::pin(async move {
+            let assignment = &self.assignments[store];
+            let failed =
+                |error: std::io::Error| DemoError::Stores(format!("cannot start {}: {error}", assignment.name));
+            let inner = if self.links.is_some() { free_port()? } else { assignment.peer_port };
+            let door = match &self.links {
+                Some(links) => Some(links.open(store, assignment.peer_port, inner).await.map_err(failed)?),
+                None => None,
+            };
+            let mut flags = vec![
+                "store".to_owned(),
+                format!("--data-dir={}", assignment.data_dir(&self.directory).display()),
+                format!("--listen={}", self.address(store)),
+                format!("--peer-listen=127.0.0.1:{inner}"),
+                format!("--peer-advertise={}", assignment.peer_url()),
+                format!("--log-outputs={}", self.directory.join(format!("{}.log", assignment.name)).display()),
+                "--log-format=console".to_owned(),
+            ];
+            let others = (0..self.count()).filter(|other| *other != store && !self.is_new(*other));
+            flags.extend(others.map(|other| format!("--join={}", self.address(other))));
+            flags.extend(self.zone(store).map(|zone| format!("--zone={zone}")));
+            flags.extend(self.flags.iter().cloned());
+            self.paused[store] = false;
+            self.running[store] = Some((Process::start(&flags).map_err(failed)?, door));
+            Ok(())
+        })
     }
 
     /// Ends a store at once, as `kill -9` does.
@@ -193,22 +199,26 @@ impl Stores {
     }
 
     /// Ends all stores. They are killed, because none is left to take over, and all that they acknowledged is on disk.
-    pub async fn end(&mut self) {
-        let running = self.running.iter_mut().filter_map(Option::take);
-        join_all(running.map(|(process, _)| process.kill())).await;
+    pub fn end(&mut self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let running = self.running.iter_mut().filter_map(Option::take);
+            join_all(running.map(|(process, _)| process.kill())).await;
+        })
     }
 
     /// Waits until a store ends by itself, and returns it and the reason. This function is cancel-safe.
-    pub async fn ended(&mut self) -> (usize, String) {
-        let running = self.running.iter_mut().enumerate().filter_map(|(store, run)| Some((store, run.as_mut()?)));
-        let endings: Vec<_> =
-            running.map(|(store, (process, _))| Box::pin(async move { (store, process.ended().await) })).collect();
-        if endings.is_empty() {
-            return std::future::pending().await;
-        }
-        let (ended, ..) = select_all(endings).await;
-        self.running[ended.0] = None;
-        ended
+    pub fn ended(&mut self) -> BoxFuture<'_, (usize, String)> {
+        Box::pin(async move {
+            let running = self.running.iter_mut().enumerate().filter_map(|(store, run)| Some((store, run.as_mut()?)));
+            let endings: Vec<_> =
+                running.map(|(store, (process, _))| Box::pin(async move { (store, process.ended().await) })).collect();
+            if endings.is_empty() {
+                return std::future::pending().await;
+            }
+            let (ended, ..) = select_all(endings).await;
+            self.running[ended.0] = None;
+            ended
+        })
     }
 
     /// The cluster as any of its stores sees it.

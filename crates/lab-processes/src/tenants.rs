@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use kontiki_api::rpc::PutRequest;
 use kontiki_api::rpc::kv_client::KvClient;
@@ -15,14 +16,16 @@ const AT_ONCE: usize = 32;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Sends a request without a body. Returns the body of the response, which is empty if the request would create what exists.
-pub async fn ask(url: &str, method: Method, path: &str) -> Result<String, String> {
-    let request = Request { method, path, token: None, timeout: TIMEOUT };
-    let response = request.send_with(&Address::parse(url)?, None, http::empty()).await?;
-    match response.status {
-        200 => Ok(response.body),
-        EXISTS => Ok(String::new()),
-        _ => Err(format!("{path}: {}", response.body)),
-    }
+pub fn ask<'a>(url: &'a str, method: Method, path: &'a str) -> BoxFuture<'a, Result<String, String>> {
+    Box::pin(async move {
+        let request = Request { method, path, token: None, timeout: TIMEOUT };
+        let response = request.send_with(&Address::parse(url)?, None, http::empty()).await?;
+        match response.status {
+            200 => Ok(response.body),
+            EXISTS => Ok(String::new()),
+            _ => Err(format!("{path}: {}", response.body)),
+        }
+    })
 }
 
 /// Creates a tenant, unless it exists.

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use kontiki_code_size::ColdSort;
 use kontiki_etcd_health::messages::{DISK_FULL, DISK_HANGS, NO_DIRECTORY, TENANTS};
 use kontiki_etcd_health::tenants::{Moving, leaderless_error};
 use kontiki_store::Store;
@@ -70,7 +71,7 @@ fn moving_now(cluster: &Store) -> Vec<Moving> {
 
 fn voters(cluster: &Store) -> Vec<u64> {
     let mut ids: Vec<u64> = cluster.members().iter().filter(|member| !member.is_learner).map(|it| it.id).collect();
-    ids.sort_unstable();
+    ids.cold_sort();
     ids
 }
 

@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use kontiki_api::rpc::{TxnRequest, request_op::Request};
+use kontiki_code_size::ColdSort;
 use kontiki_sync::{Mutex, MutexGuard};
 
 /// Number of samples that can be taken at the same time.
@@ -53,7 +54,7 @@ impl Ranking {
     /// The most frequent keys with their counts, the highest first.
     pub(crate) fn top(self, most: usize) -> Vec<(Keys, u64)> {
         let mut top: Vec<_> = self.counts.into_iter().collect();
-        top.sort_by(|a, b| b.1.cmp(&a.1).then_with(|| a.0.cmp(&b.0)));
+        top.cold_sort_by(|a, b| b.1.cmp(&a.1).then_with(|| a.0.cmp(&b.0)));
         top.truncate(most);
         top
     }

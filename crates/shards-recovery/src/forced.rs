@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::{LocalBoxFuture, join_all};
 use kontiki_backups::Host;
+use kontiki_code_size::CollectTree;
 use kontiki_shards::rescue::{Patience, Plan, Step, Survey, plan, plan_with};
 use kontiki_shards::{
     Client, Error, Placement, RangeId, Request, Response, Span, Steer, StoreId, StoreInfo, StoreState,
@@ -414,7 +415,7 @@ fn announce(losses: &mut Vec<Loss>, new: impl IntoIterator<Item = Loss>) {
         Loss::Decisions { .. } | Loss::Outdated { .. } | Loss::Keys(_) => None,
     };
     let mut places: BTreeMap<RangeId, usize> =
-        losses.iter().enumerate().filter_map(|(place, loss)| Some((forced_range(loss)?, place))).collect();
+        losses.iter().enumerate().filter_map(|(place, loss)| Some((forced_range(loss)?, place))).collect_map();
     for loss in new {
         let Some(range) = forced_range(&loss) else {
             if !losses.contains(&loss) {
@@ -447,7 +448,7 @@ fn common_steps(now: &[(StoreId, Step)], before: &[(StoreId, Step)]) -> Vec<(Sto
         Step::GoOnAlone { range, .. } => Some((*store, *range)),
         _ => None,
     };
-    let earlier: BTreeSet<(StoreId, RangeId)> = before.iter().filter_map(forcing).collect();
+    let earlier: BTreeSet<(StoreId, RangeId)> = before.iter().filter_map(forcing).collect_set();
     // Waking a range does no harm.
     now.iter().filter(|step| forcing(step).is_none_or(|forced| earlier.contains(&forced))).cloned().collect()
 }

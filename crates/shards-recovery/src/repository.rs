@@ -7,6 +7,7 @@ use std::sync::Arc;
 use kontiki_backups::destination::{Destination, PART};
 use kontiki_backups::time::compact;
 use kontiki_backups::{Host, Interrupted};
+use kontiki_code_size::{ColdSort, CollectTree};
 use kontiki_shards::backup::{Block, BlockReader, FileError, Layer, Manifest};
 use kontiki_shards::{RangeId, Thresholds};
 use kontiki_txn::Timestamp;
@@ -187,7 +188,7 @@ impl Repository {
             Some(Backup { at: Timestamp(at), base: Timestamp(base), is_scheduled })
         };
         let mut backups: Vec<Backup> = self.files("backups")?.into_iter().filter_map(read).collect();
-        backups.sort_unstable();
+        backups.cold_sort();
         Ok(backups)
     }
 
@@ -200,8 +201,8 @@ impl Repository {
                 log.timelines.push(Timestamp(start));
             }
         }
-        log.segments.sort_unstable();
-        log.timelines.sort_unstable();
+        log.segments.cold_sort();
+        log.timelines.cold_sort();
         Ok(log)
     }
 
@@ -212,7 +213,7 @@ impl Repository {
             let file = LayerFile { backup: Timestamp(backup), range: RangeId(range), bytes };
             Some((format!("{}/layers/{name}", self.directory()), file))
         };
-        Ok(self.files("layers")?.into_iter().filter_map(read).collect())
+        Ok(self.files("layers")?.into_iter().filter_map(read).collect_map())
     }
 
     /// The path of the first of these layers that is not among the files.

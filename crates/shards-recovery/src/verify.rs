@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use kontiki_backups::verification::Verification;
+use kontiki_code_size::CollectTree;
 use kontiki_shards::backup::Contents;
 use kontiki_txn::Timestamp;
 
@@ -25,13 +26,13 @@ pub fn verify(catalog: &Catalog, reads_all: bool, observer: &dyn Observer) -> Ve
             observer.advance(1);
         }
     }
-    let needed: BTreeSet<Segment> = backups.iter().flat_map(|backup| log.chain(backup.at)).collect();
+    let needed: BTreeSet<Segment> = backups.iter().flat_map(|backup| log.chain(backup.at)).collect_set();
     for segment in &needed {
         verification.file(repository.read_segment(segment, |_| true));
         observer.advance(1);
     }
     // Changes that continue later show that some are missing, and not just turned off.
-    let ends: BTreeSet<Timestamp> = backups.iter().map(|backup| log.reach(backup)).collect();
+    let ends: BTreeSet<Timestamp> = backups.iter().map(|backup| log.reach(backup)).collect_set();
     for end in ends {
         let is_newest_backup = backups.last().is_some_and(|last| last.at == end);
         let was_recorded = is_newest_backup || log.segments.iter().any(|segment| segment.until == end);

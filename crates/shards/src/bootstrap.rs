@@ -5,8 +5,7 @@
 //! crash it either continues or has left no trace. If it loses its disk later, every store that has joined or begun to
 //! join reports so, which prevents a second bootstrap.
 
-use std::collections::BTreeSet;
-
+use kontiki_code_size::CollectTree;
 use serde::{Deserialize, Serialize};
 
 use crate::bug::{self, planted};
@@ -98,7 +97,7 @@ impl Standing {
             }
         }
         // One name may resolve to several stores, and each of them could then consider itself the first.
-        if tokens.len() < 2 || tokens.iter().collect::<BTreeSet<_>>().len() < tokens.len() {
+        if tokens.len() < 2 || tokens.iter().collect_set().len() < tokens.len() {
             return Err("to bootstrap a new cluster, --join must list two or more stores, each exactly once".to_owned());
         }
         if tokens[0] == own {

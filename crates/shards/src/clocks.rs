@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use kontiki_code_size::{ColdSort, CollectTree};
 use serde::{Deserialize, Serialize};
 
 use crate::api::StoreId;
@@ -114,7 +115,7 @@ impl Comparison {
 /// What time it is, by the readings of a cluster with `stores` stores. `is_complete` says that no more will come.
 fn judge(readings: &[Reading], stores: usize, is_complete: bool) -> Option<Time> {
     let mut walls: Vec<u64> = readings.iter().map(|reading| reading.wall_ms).collect();
-    walls.sort_unstable();
+    walls.cold_sort();
     // If most clocks agree, the one in the middle is among them. One clock alone is no majority: nothing confirms it.
     let middle = *walls.get(walls.len().saturating_sub(1) / 2)?;
     let agreeing = walls.iter().filter(|wall| agree(**wall, middle)).count();
@@ -197,7 +198,7 @@ impl Clocks {
             let agreed = time.agreed().filter(|agreed| !agree(*agreed, reading.wall_ms))?;
             Some((*store, reading.wall_ms.wrapping_sub(agreed).cast_signed()))
         };
-        self.wrong = readings.iter().filter_map(differing).collect();
+        self.wrong = readings.iter().filter_map(differing).collect_map();
         // A clock that agrees is used as it is, so that delays in the network do not move the time back and forth.
         let is_right = time.agreed().is_some() && !self.wrong.contains_key(&own);
         let time = if is_right { Time::exactly(wall_ms) } else { time };

@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 
 use bytes::{Buf, Bytes};
+use kontiki_code_size::CollectTree;
 use kontiki_engine::COMMAND;
 use kontiki_txn::{Fault, Timestamp, is_deletion, key_of_put};
 use serde::{Deserialize, Serialize};
@@ -128,7 +129,7 @@ impl Command {
         match self {
             Command::Write(changes) => {
                 let unlocked = changes.iter().filter(|(column, _, value)| *column == Column::Lock && value.is_none());
-                let unlocked: BTreeSet<&[u8]> = unlocked.map(|(_, key, _)| &key[..]).collect();
+                let unlocked: BTreeSet<&[u8]> = unlocked.map(|(_, key, _)| &key[..]).collect_set();
                 changes.iter().any(|(column, key, value)| match (column, value) {
                     // A put that ends no lock is a commit in one phase, so nothing has checked the space for it before.
                     (Column::Write, Some(version)) => {

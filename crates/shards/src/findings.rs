@@ -3,6 +3,7 @@
 mod space;
 mod zones;
 
+use kontiki_code_size::ColdSort;
 use kontiki_health::runbooks::{self, sharded};
 
 use crate::api::Policy;
@@ -93,7 +94,7 @@ pub fn of(cluster: &ClusterStatus, ranges: &[RangeInfo], restoring: bool) -> Vec
             .see(sharded::COMMANDS),
         );
     }
-    found.sort_by_key(|finding| !finding.is_problem);
+    found.cold_sort_by_key(|finding| !finding.is_problem);
     found
 }
 

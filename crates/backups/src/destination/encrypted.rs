@@ -16,6 +16,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use age::secrecy::ExposeSecret as _;
 use age::stream::StreamWriter;
 use age::{DecryptError, Decryptor, Encryptor, IdentityFile, NoCallbacks};
+use kontiki_code_size::CollectTree;
 use kontiki_sync::Mutex;
 
 use super::error::{DestinationError, InvalidSetting};
@@ -98,7 +99,8 @@ fn read_keys(path: &str) -> Result<(String, String), InvalidSetting> {
     let mut recipients = Vec::new();
     parse(&keys).map_err(|_| wrong())?.write_recipients_file(&mut recipients).map_err(|_| wrong())?;
     // Their order in the file means nothing.
-    let sorted: BTreeSet<String> = String::from_utf8_lossy(&recipients).lines().map(|key| format!("{key}\n")).collect();
+    let sorted: BTreeSet<String> =
+        String::from_utf8_lossy(&recipients).lines().map(|key| format!("{key}\n")).collect_set();
     Ok((keys, sorted.into_iter().collect()))
 }
 

@@ -10,6 +10,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kontiki_code_size::CollectTree;
 use kontiki_raft::planted::planted;
 use kontiki_raft::{
     Body, Configuration, Exclusion, GroupId, Incarnation, Index, LogPosition, Message, Node, NodeId, RoleKind,
@@ -465,7 +466,7 @@ impl<S: StateMachine> Engine<S> {
         let Some((leader, at)) = self.lineages.forked.get(&group).copied() else { return };
         let members = self.membership(group).map(|members| members.members()).unwrap_or_default();
         let receivers: BTreeSet<NodeId> =
-            members.into_iter().chain([leader]).filter(|id| *id != self.shared.id).collect();
+            members.into_iter().chain([leader]).filter(|id| *id != self.shared.id).collect_set();
         for receiver in receivers {
             self.shared.send(receiver, ControlMessage::Isolated(leader, at).frame(group));
         }
@@ -565,7 +566,7 @@ impl<S: StateMachine> Engine<S> {
         if self.lineages.is_unsaved {
             self.save_forks();
         }
-        let groups: BTreeSet<GroupId> = self.lineages.reported.keys().copied().chain(forked).collect();
+        let groups: BTreeSet<GroupId> = self.lineages.reported.keys().copied().chain(forked).collect_set();
         groups.into_iter().for_each(|group| self.report_conflict(group));
     }
 
@@ -579,7 +580,7 @@ impl<S: StateMachine> Engine<S> {
         // Members that are isolated because of the same leader are on this replica's side.
         let others = records.filter(|(_, record)| blamed.is_none() || record.blames != blamed);
         let mut members: BTreeMap<NodeId, Divergence> =
-            others.filter_map(|((_, member), record)| Some((*member, record.divergence?))).collect();
+            others.filter_map(|((_, member), record)| Some((*member, record.divergence?))).collect_map();
         if let Some((leader, at)) = fork {
             let voters = self.membership(group).map(|all| all.voters.clone()).unwrap_or_default();
             let opponents = if leader == own { voters } else { vec![leader] };

@@ -12,6 +12,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::{Buf, BufMut};
+use kontiki_code_size::CollectTree;
 use kontiki_raft::{GroupId, Index, LogPosition, Term};
 use kontiki_world::data_dir::read_file;
 use kontiki_world::{Disk, File, OpenMode};
@@ -150,7 +151,7 @@ fn decode(bytes: &[u8]) -> Option<Positions> {
     let checksum = crc32c::crc32c(&bytes[..bytes.len() - end.len()]);
     let group =
         |mut it: &[u8]| (GroupId(it.get_u64()), LogPosition { index: Index(it.get_u64()), term: Term(it.get_u64()) });
-    (end.try_get_u32().ok()? == checksum).then(|| groups.chunks(GROUP_BYTES).map(group).collect())
+    (end.try_get_u32().ok()? == checksum).then(|| groups.chunks(GROUP_BYTES).map(group).collect_map())
 }
 
 #[cfg(test)]

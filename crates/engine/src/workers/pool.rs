@@ -57,7 +57,8 @@ impl Pool {
         self.shared.has_jobs.notify_one();
 
         let own_panic = catch_unwind(AssertUnwindSafe(own)).err();
-        let other_panic = self.shared.finished.wait_while(self.shared.lock(), |state| state.unfinished > 0).panic.take();
+        let other_panic =
+            self.shared.finished.wait_while(self.shared.lock(), |state| state.unfinished > 0).panic.take();
         if let Some(panic) = own_panic.or(other_panic) {
             resume_unwind(panic);
         }

@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use kontiki_code_size::CollectTree;
 use kontiki_kv::KeyValue;
 use kontiki_kv::standby::{Action, Phase, Replay, Revision};
 
@@ -88,7 +89,7 @@ pub(super) async fn copy<R: Remote>(pair: &Pair<R>, progress: &Progress) -> Resu
     writer.add(current).await?;
     writer.flush(last).await?;
 
-    let leases = contents.leases.into_iter().collect();
+    let leases = contents.leases.into_iter().collect_map();
     pair.persist(PATIENCE, async || mirror::set_leases(pair, epoch, prefix, &leases).await).await?;
     pair.apply(epoch, Action::FinishCopy).await?;
     pair.say(format!("the copy is complete at revision {last}"));

@@ -1,6 +1,7 @@
 //! Works out what happened in revisions that the source has compacted before the standby could replay them.
 
 use bytes::Bytes;
+use kontiki_code_size::ColdSort;
 use kontiki_kv::KeyValue;
 use kontiki_kv::standby::Refusal;
 use sha2::{Digest, Sha256};
@@ -129,7 +130,7 @@ async fn compacted_part(
     snapshot.rewind();
     // The sort is stable, so the newest version of each key comes first, and is the one that stays.
     newest.reverse();
-    newest.sort_by_key(|version| version.key);
+    newest.cold_sort_by_key(|version| version.key);
     newest.dedup_by_key(|version| version.key);
     Ok(Compacted { newest, continuation })
 }

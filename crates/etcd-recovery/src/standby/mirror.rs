@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use kontiki_code_size::CollectTree;
 use kontiki_kv::standby::{Action, Record, Role, UNKNOWN_TTL};
 use kontiki_kv::{Accounts, Command, KeyRange, RangeRequest};
 use sha2::{Digest, Sha256};
@@ -38,7 +39,7 @@ async fn leases_of_etcd(
     let mut ids = etcd.lease_ids().await?;
     ids.retain(|id| prefix.is_empty() || own.contains_key(id));
     let asks_all = ask.includes_known(ids.len());
-    let mut leases: BTreeMap<i64, i64> = ids.iter().map(|id| (*id, *own.get(id).unwrap_or(&UNKNOWN_TTL))).collect();
+    let mut leases: BTreeMap<i64, i64> = ids.iter().map(|id| (*id, *own.get(id).unwrap_or(&UNKNOWN_TTL))).collect_map();
     ids.retain(|id| asks_all || leases[id] == UNKNOWN_TTL);
     for (id, ttl) in granted_ttls(etcd, &ids).await? {
         if ttl > 0 {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use kontiki_code_size::CollectTree;
 use kontiki_kv::{Accounts, KeyRange, KeyValue, Permission, ROOT};
 
 use super::remote::is_bump;
@@ -67,7 +68,7 @@ pub fn has_permissions(accounts: &Accounts) -> bool {
 /// These accounts, in which each role that `other` has too gets the permissions that it has there.
 pub fn with_permissions_of(other: &Accounts, mut accounts: Accounts) -> Accounts {
     let other: BTreeMap<&String, &Vec<Permission>> =
-        other.roles.iter().map(|(name, granted)| (name, granted)).collect();
+        other.roles.iter().map(|(name, granted)| (name, granted)).collect_map();
     for (name, permissions) in accounts.roles.iter_mut().filter(|(name, _)| name != ROOT) {
         if let Some(granted) = other.get(name) {
             permissions.clone_from(granted);

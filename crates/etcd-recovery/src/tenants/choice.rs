@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use kontiki_backups::destination::{Destination, Subdirectory};
 use kontiki_backups::time;
+use kontiki_code_size::ColdSort;
 use kontiki_store::tenants::{BackupToken, BackupTokens, lineage};
 
 use super::directories::directory;
@@ -232,7 +233,7 @@ impl TenantBackups {
                 candidate.reaches = Chain::of(candidate.backup, &candidate.repository.segments()?.whole).last();
             }
         }
-        found.sort_by_key(|candidate| candidate.backup.name.time);
+        found.cold_sort_by_key(|candidate| candidate.backup.name.time);
         Ok(found)
     }
 

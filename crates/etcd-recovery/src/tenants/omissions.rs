@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use kontiki_backups::destination::{Destination, Subdirectory};
+use kontiki_code_size::{ColdSort, CollectTree};
 use kontiki_store::tenants::{check_name, lineage};
 
 use super::directories::directory;
@@ -55,7 +56,7 @@ impl Omissions {
         let mut others = newest_settings(destination, &mut found.unreadable);
         others.retain(|other| chosen.is_none_or(|chosen| chosen.name != other.name));
         let own = others.iter().filter(|other| other.has_lineage(receiver.lineage));
-        found.received = own.flat_map(|own| &own.settings.tenants).map(|tenant| lineage(tenant.id)).collect();
+        found.received = own.flat_map(|own| &own.settings.tenants).map(|tenant| lineage(tenant.id)).collect_set();
         let Some(chosen) = chosen else { return Ok(found) };
 
         let files = SettingsDirectory::new(destination, chosen.name).files()?.whole;
@@ -63,8 +64,8 @@ impl Omissions {
         let interval = pauses.map(|pair| pair[1].time.saturating_sub(pair[0].time)).fold(USUAL_INTERVAL_MS, u64::max);
         found.overdue_ms = Some(chosen.time.saturating_add(interval.saturating_mul(2)));
 
-        let served: BTreeSet<(u64, &str)> = chosen.settings.served().map(|it| (it.id, it.name.as_str())).collect();
-        let mentioned: BTreeSet<u64> = chosen.settings.tenants.iter().map(|tenant| lineage(tenant.id)).collect();
+        let served: BTreeSet<(u64, &str)> = chosen.settings.served().map(|it| (it.id, it.name.as_str())).collect_set();
+        let mentioned: BTreeSet<u64> = chosen.settings.tenants.iter().map(|tenant| lineage(tenant.id)).collect_set();
         for name in destination.list(&directory(""))?.directories.into_iter().filter(|name| check_name(name).is_ok()) {
             let is_explained = |id: u64| served.contains(&(id, name.as_str())) || receiver.ids.contains(&id);
             let backups = newest_backups(destination, &name, until.unwrap_or(u64::MAX), is_explained);
@@ -97,6 +98,6 @@ fn newest_backups(
         let backups = Repository::open(&destination, directory)?.backups()?.good;
         found.extend(backups.iter().rfind(|it| it.name.time <= until).map(|it| (directory.cluster, it.name)));
     }
-    found.sort_by_key(|(_, backup)| backup.time);
+    found.cold_sort_by_key(|(_, backup)| backup.time);
     Ok(found)
 }

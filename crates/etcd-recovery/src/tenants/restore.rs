@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use kontiki_backups::destination::Destination;
 use kontiki_backups::time;
+use kontiki_code_size::{ColdSort, CollectTree};
 use kontiki_kv::Reader;
 use kontiki_store::tenants::{RestoredSettings, lineage, replay_snapshot};
 use kontiki_store::{SnapshotError, SnapshotFile, SnapshotStream};
@@ -123,7 +124,7 @@ impl SavedCluster {
             found.extend(SavedCluster::read(directory, until.unwrap_or(u64::MAX))?);
         }
         if found.len() > 1 {
-            found.sort_by_key(|cluster| cluster.time);
+            found.cold_sort_by_key(|cluster| cluster.time);
             return Err(RestoreError::SeveralClusters(found));
         }
         if let Some((cluster, moment)) = found.first().zip(until) {
@@ -414,7 +415,7 @@ fn substitutes(
         let mut successors = listing(id).filter_map(|cluster| cluster.settings.successor(request.name, id));
         !is_known_here && successors.any(|successor| successor.id == *other)
     };
-    relatives(listed, id).filter(is_substitute).map(|(other, _)| other).collect()
+    relatives(listed, id).filter(is_substitute).map(|(other, _)| other).collect_set()
 }
 
 /// The files of a tenant that was replaced or lost never expire, so they can be the only ones left from before the
@@ -452,9 +453,9 @@ fn check_not_replaced(
 /// a lineage is therefore not necessarily the one that the operator means.
 fn check_single_cluster(listed: &TenantBackups, id: u64, clusters: &[SavedCluster]) -> Result<(), RestoreError> {
     let ids = listed.backups().map(|(directory, _)| directory.cluster);
-    let related: BTreeSet<u64> = ids.filter(|other| lineage(*other) == lineage(id)).collect();
+    let related: BTreeSet<u64> = ids.filter(|other| lineage(*other) == lineage(id)).collect_set();
     let mut found: Vec<&SavedCluster> = related.into_iter().filter_map(|id| cluster_of(id, clusters)).collect();
-    found.sort_by_key(|cluster| (cluster.time, cluster.name));
+    found.cold_sort_by_key(|cluster| (cluster.time, cluster.name));
     found.dedup_by_key(|cluster| cluster.name);
     if found.len() > 1 {
         return Err(RestoreError::SeveralClusters(found.into_iter().cloned().collect()));

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use kontiki_backups::destination::{Destination, PART, Subdirectory};
 use kontiki_backups::time;
+use kontiki_code_size::{ColdSort, CollectTree};
 use kontiki_store::tenants::{BackupToken, Host, Identities, Limits, RestoredSettings, State, check_name, lineage};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -93,23 +94,23 @@ impl SavedSettings {
                 Err(problem) => unclear.push((name, problem)),
             }
         }
-        settings.tenants.sort_by_key(|tenant| tenant.id);
+        settings.tenants.cold_sort_by_key(|tenant| tenant.id);
         Ok((settings, unclear))
     }
 
     /// Adds the tenants of an earlier file that the cluster has removed since. Their backups outlive them, and a
     /// restore must be able to say that they were deleted.
     pub(super) fn remember(&mut self, earlier: &SavedSettings, now: u64) {
-        let known: BTreeSet<u64> = self.tenants.iter().map(|tenant| tenant.id).collect();
+        let known: BTreeSet<u64> = self.tenants.iter().map(|tenant| tenant.id).collect_set();
         let mut forgotten: Vec<SavedTenant> =
             earlier.tenants.iter().filter(|tenant| !known.contains(&tenant.id)).cloned().collect();
         for tenant in &mut forgotten {
             tenant.deleted_ms.get_or_insert(now);
         }
-        forgotten.sort_by_key(|tenant| std::cmp::Reverse(tenant.deleted_ms));
+        forgotten.cold_sort_by_key(|tenant| std::cmp::Reverse(tenant.deleted_ms));
         forgotten.truncate(FORGOTTEN_MAX);
         self.tenants.extend(forgotten);
-        self.tenants.sort_by_key(|tenant| tenant.id);
+        self.tenants.cold_sort_by_key(|tenant| tenant.id);
     }
 
     /// The tenants that were not deleted.
@@ -119,8 +120,8 @@ impl SavedSettings {
 
     /// The names of deleted tenants that no other tenant has taken.
     pub fn deleted_names(&self) -> BTreeSet<&str> {
-        let served: BTreeSet<&str> = self.served().map(|tenant| tenant.name.as_str()).collect();
-        self.tenants.iter().map(|tenant| tenant.name.as_str()).filter(|name| !served.contains(name)).collect()
+        let served: BTreeSet<&str> = self.served().map(|tenant| tenant.name.as_str()).collect_set();
+        self.tenants.iter().map(|tenant| tenant.name.as_str()).filter(|name| !served.contains(name)).collect_set()
     }
 
     pub fn lists(&self, id: u64) -> bool {
@@ -150,12 +151,12 @@ impl SavedSettings {
                 .served()
                 .filter(|other| is_served && tenant.admits.contains(&other.name))
                 .map(identify)
-                .collect(),
+                .collect_map(),
             admitted_by: self
                 .served()
                 .filter(|other| is_served && other.admits.contains(&tenant.name))
                 .map(identify)
-                .collect(),
+                .collect_map(),
         }
     }
 }
@@ -228,7 +229,7 @@ impl SettingsDirectory {
             files.whole.extend(SettingsName::read(&file));
             files.unfinished.extend(file.strip_suffix(PART).and_then(SettingsName::read));
         }
-        files.whole.sort_by_key(|file| (file.token.serial, file.time));
+        files.whole.cold_sort_by_key(|file| (file.token.serial, file.time));
         Ok(files)
     }
 

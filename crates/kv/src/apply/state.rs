@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kontiki_code_size::CollectTree;
 
 use crate::apply::auth::{Auth, SharedAuth};
 use crate::apply::journal::Journal;
@@ -75,7 +76,7 @@ impl State {
         let Mark { index, term, revision, compacted, digest, .. } = *base.mark();
         let view = View::of_base(Arc::new(base));
         let fences = Fences::load(&view)?;
-        let alarms = alarms(&view)?.into_iter().map(|(member, alarm)| (alarm, member)).collect();
+        let alarms = alarms(&view)?.into_iter().map(|(member, alarm)| (alarm, member)).collect_set();
         let digest = Some(Digest::of(digest));
         let auth = SharedAuth(Arc::new(Auth::load(&view)?));
         let standby = view.get(Table::Cluster, STANDBY_ROW)?.map(|row| decode_record(&row)).transpose()?.map(Arc::new);

@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 
 use memchr::memmem;
 
+use kontiki_code_size::CollectTree;
+
 use crate::error::KvError;
 use crate::file::base::Base;
 use crate::file::value_log::{Held, KeptSegments, LogPart};
@@ -103,7 +105,7 @@ fn keep(base: &Base, large: &[(&StoredVersion, LogPart)]) -> BTreeMap<u64, (Held
     let is_worth_it = |segment: &u64, length: u64, bytes: u64| 2 * bytes >= length || base.segments().contains(segment);
     let worthy = found.into_iter().filter(|(segment, (length, bytes))| is_worth_it(segment, *length, *bytes));
     let kept = base.file().kept();
-    worthy.filter_map(|(segment, (length, _))| Some((segment, (kept.adopt(segment).ok()?, length)))).collect()
+    worthy.filter_map(|(segment, (length, _))| Some((segment, (kept.adopt(segment).ok()?, length)))).collect_map()
 }
 
 /// The part of the log that is being searched.

@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
+use kontiki_code_size::ColdSort;
 use kontiki_shards::{Client, Descriptor, Error, Operation, Raw, RawPut, Space};
 
 use super::reads::{bound, span};
@@ -53,7 +54,7 @@ pub async fn waits(
 
 /// There must be at least one wait.
 fn quantiles(mut waits: Vec<Duration>) -> Quantiles {
-    waits.sort_unstable();
+    waits.cold_sort();
     let at = |share: f64| waits[((waits.len() - 1) as f64 * share) as usize].as_secs_f64() * 1e3;
     Quantiles { writes: waits.len(), median_ms: at(0.5), p99_ms: at(0.99), longest_ms: at(1.0) }
 }

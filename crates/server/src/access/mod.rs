@@ -108,14 +108,18 @@ impl Pass {
 }
 
 /// Decides about a call. Returns the user for whom it continues.
-pub(crate) async fn admit<R: NeedsPermission>(server: &Server, method: Method, request: &R) -> Result<Pass, Status> {
+pub(crate) async fn admit(
+    server: &Server,
+    method: Method,
+    request: &(dyn NeedsPermission + Sync),
+) -> Result<Pass, Status> {
     if !server.store.auth_enabled() {
         return Ok(Pass::Open);
     }
     Box::pin(decide(server, method, request)).await
 }
 
-async fn decide<R: NeedsPermission>(server: &Server, method: Method, request: &R) -> Result<Pass, Status> {
+async fn decide(server: &Server, method: Method, request: &(dyn NeedsPermission + Sync)) -> Result<Pass, Status> {
     let needs = match rule(method) {
         Rule::Everybody => return Ok(Pass::Open),
         Rule::User => vec![Need::User],
@@ -161,7 +165,7 @@ pub(crate) async fn enter(server: &Server, method: Method) -> Result<(), Status>
 }
 
 /// Decides about a new watch. The error is the text that etcd's clients expect, in the form of Go's gRPC library.
-pub(crate) async fn watch<R: NeedsPermission>(server: &Server, creation: &R) -> Result<(), String> {
+pub(crate) async fn watch<R: NeedsPermission + Sync>(server: &Server, creation: &R) -> Result<(), String> {
     admit(server, Method::Watch, creation).await.map(|_| ()).map_err(|status| match errors::cause(&status) {
         Some(OperationError::InvalidAuthToken) => go_text(Code::Unauthenticated, status.message()),
         Some(OperationError::AuthOldRevision | OperationError::UserEmpty) => {

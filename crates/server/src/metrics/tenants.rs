@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::time::Duration;
 
+use kontiki_code_size::ColdSort;
 use kontiki_store::Statistics;
 use kontiki_store::tenants::{Host, State, Usage};
 
@@ -127,7 +128,7 @@ fn highest(tenants: &[Usage], most: usize, figure: Figure) -> Vec<&Usage> {
         found.select_nth_unstable_by_key(most, rank);
         found.truncate(most);
     }
-    found.sort_unstable_by_key(rank);
+    found.cold_sort_by_key(rank);
     found
 }
 

@@ -5,6 +5,7 @@ use std::cmp::Reverse;
 use std::fmt::Write as _;
 
 use http::{Method, Response, StatusCode};
+use kontiki_code_size::ColdSort;
 use kontiki_rpc_server::Body;
 use kontiki_world::platform::{self, ThreadUsage};
 use serde_json::json;
@@ -55,7 +56,7 @@ fn vars(server: &Server) -> Response<Body> {
 fn threads() -> String {
     let mut out = String::from("CPU seconds, state, thread\n");
     let mut threads = platform::current().threads();
-    threads.sort_by_key(|thread| Reverse(thread.cpu_time));
+    threads.cold_sort_by_key(|thread| Reverse(thread.cpu_time));
     for ThreadUsage { name, state, cpu_time } in threads {
         let _ = writeln!(out, "{:10.2} {state} {name}", cpu_time.as_secs_f64());
     }

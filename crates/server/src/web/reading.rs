@@ -13,12 +13,13 @@ pub(crate) fn first_value<T: DeserializeOwned>(text: &[u8]) -> Option<Result<(T,
     match values.next()? {
         Ok(value) => Some(Ok((value, values.byte_offset()))),
         Err(error) if error.is_eof() => Some(Err(error)),
-        Err(error) => Some(read_again(text, error)),
+        Err(error) => Some(simplified(text, error).and_then(|(text, end)| Ok((serde_json::from_slice(&text)?, end)))),
     }
 }
 
-/// Reads a value that the message type does not accept directly.
-fn read_again<T: DeserializeOwned>(text: &[u8], refusal: Error) -> Result<(T, usize), Error> {
+/// Rewrites a value that the message type does not accept directly, and returns it with its end in `text`. Reading it from a
+/// [`Value`] instead would compile a second deserializer for every message.
+fn simplified(text: &[u8], refusal: Error) -> Result<(Vec<u8>, usize), Error> {
     let mut values = Deserializer::from_slice(text).into_iter::<Value>();
     let mut value = match values.next() {
         Some(Ok(value)) => value,
@@ -28,7 +29,7 @@ fn read_again<T: DeserializeOwned>(text: &[u8], refusal: Error) -> Result<(T, us
     if !simplify(&mut value) {
         return Err(refusal);
     }
-    Ok((serde_json::from_value(value)?, values.byte_offset()))
+    Ok((serde_json::to_vec(&value)?, values.byte_offset()))
 }
 
 /// Removes null fields and converts whole numbers, at every depth (which the parser limits). Returns true if anything

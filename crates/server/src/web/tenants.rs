@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::{Method, Request, Response, StatusCode, header};
+use kontiki_code_size::ColdSort;
 use kontiki_kv::Member;
 use kontiki_rpc_server::Body;
 use kontiki_store::ChangeAuth;
@@ -226,7 +227,7 @@ async fn list(server: &Server, host: Option<&Host>) -> Result<Value, Status> {
     let Some(host) = host else { return Ok(json!({ "tenants": [] })) };
     host.catch_up().await.map_err(errors::tenant)?;
     let (mut records, members) = (host.records(), server.store.members());
-    records.sort_by(|one, other| (&one.name, other.created_ms).cmp(&(&other.name, one.created_ms)));
+    records.cold_sort_by(|one, other| (&one.name, other.created_ms).cmp(&(&other.name, one.created_ms)));
     let mut list = json!({ "cluster_lineage": server.store.history().map(|id| format!("{:016x}", id.get())) });
     list["tenants"] = records.iter().map(|record| show(host, record, &members)).collect();
     tenant_activity::add(server, host, &mut list);

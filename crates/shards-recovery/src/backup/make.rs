@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use kontiki_backups::retention::Retention;
+use kontiki_code_size::{ColdSort, CollectTree};
 use kontiki_shards::backup::{CaptureError, Captured, Job, Manifest, Order, Outcome, Piece, Summary};
 use kontiki_shards::{Client, StoreId};
 use kontiki_txn::Timestamp;
@@ -159,13 +160,13 @@ impl Saving<'_> {
             let saves = stream::iter(own).map(move |place| self.range(place, reread_one_in));
             saves.buffer_unordered(RANGES_PER_STORE).try_collect::<Vec<Piece>>()
         };
-        let stores: BTreeSet<StoreId> = ranges.iter().map(|(store, _)| *store).collect();
+        let stores: BTreeSet<StoreId> = ranges.iter().map(|(store, _)| *store).collect_set();
         let mut pieces = Vec::new();
         // The other stores finish even if one fails, so that they do not write files after these have been cleaned up.
         for saved in join_all(stores.into_iter().map(of_store)).await {
             pieces.extend(saved?);
         }
-        pieces.sort_by(|one, other| one.span.start.cmp(&other.span.start));
+        pieces.cold_sort_by(|one, other| one.span.start.cmp(&other.span.start));
         Ok(pieces)
     }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use kontiki_backups::retention::{Candidate, Retention};
+use kontiki_code_size::CollectTree;
 use kontiki_txn::Timestamp;
 
 use crate::error::BackupError;
@@ -19,11 +20,11 @@ pub fn apply(repository: &Repository, rule: Retention, scheduled: bool) -> Resul
     let Some(newest_ms) = all.last().map(|newest| newest.at.physical()) else { return Ok(0) };
     let of_kind: Vec<Backup> = all.iter().copied().filter(|backup| backup.is_scheduled == scheduled).collect();
     let describe = |backup: &Backup| Candidate { time_ms: backup.at.physical(), is_usable: true, writer: 0 };
-    let expired: BTreeSet<Backup> = rule.expired(&of_kind, describe, newest_ms).into_iter().collect();
+    let expired: BTreeSet<Backup> = rule.expired(&of_kind, describe, newest_ms).into_iter().collect_set();
     let kept: Vec<&Backup> = all.iter().filter(|backup| !expired.contains(backup)).collect();
 
     // A backup uses its own layers and some that its base uses. So only those whose base is gone have to be read.
-    let owners: BTreeSet<Timestamp> = kept.iter().map(|backup| backup.at).collect();
+    let owners: BTreeSet<Timestamp> = kept.iter().map(|backup| backup.at).collect_set();
     let mut inherited = BTreeSet::new();
     let mut unknown_until = Timestamp::ZERO;
     for backup in kept.iter().filter(|backup| backup.base != Timestamp::ZERO && !owners.contains(&backup.base)) {

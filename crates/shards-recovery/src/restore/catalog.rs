@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use kontiki_backups::time::show;
+use kontiki_code_size::CollectTree;
 use kontiki_shards::Policy;
 use kontiki_shards::backup::{Block, Manifest};
 use kontiki_txn::Timestamp;
@@ -122,7 +123,7 @@ impl Catalog {
 /// A keyspace that is created later does no harm. Permissions and limits from later could be the very mistake that is undone.
 fn update_head(chosen: &mut Chosen) -> Result<(), RestoreError> {
     let ended = chosen.segments.iter().copied().rfind(|segment| segment.until <= chosen.at);
-    let segments: BTreeSet<Segment> = chosen.segments.last().copied().into_iter().chain(ended).collect();
+    let segments: BTreeSet<Segment> = chosen.segments.last().copied().into_iter().chain(ended).collect_set();
     let of_backup = chosen.manifest.head.settings.clone();
     let mut latest = of_backup.clone();
     for segment in segments {

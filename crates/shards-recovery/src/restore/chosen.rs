@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use futures_util::Stream;
 use kontiki_backups::time::show;
+use kontiki_code_size::CollectTree;
 use kontiki_shards::Span;
 use kontiki_shards::backup::{Block, Contents, Manifest, Piece};
 use kontiki_txn::{KeyChange, Timestamp};
@@ -63,7 +64,7 @@ impl Chosen {
     /// About how many bytes the pieces have.
     pub fn bytes(&self) -> u64 {
         let files: BTreeMap<_, _> =
-            self.manifest.layers().map(|layer| ((layer.backup, layer.range), layer.bytes)).collect();
+            self.manifest.layers().map(|layer| ((layer.backup, layer.range), layer.bytes)).collect_map();
         files.values().sum()
     }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::{Stream, TryStreamExt as _};
 use kontiki_backups::Host;
+use kontiki_code_size::CollectTree;
 use kontiki_shards::backup::{Captured, Contents, HOLD_SERVICE, Head};
 use kontiki_shards::{
     Client, ClusterStatus, Decision, Descriptor, Error, Hold, Operation, Placement, Policy, RESTORE_MARK, Request,
@@ -251,7 +252,7 @@ impl<'a> Restore<'a> {
         observer.begin(Stage::Splitting);
         let left_before = std::cell::Cell::new(bounds.len());
         let progress = |left: usize| observer.advance(left_before.replace(left).saturating_sub(left) as u64);
-        kontiki_shards::reshape::split(client, &bounds.into_iter().collect(), progress).await
+        kontiki_shards::reshape::split(client, &bounds.into_iter().collect_set(), progress).await
     }
 
     /// Writes rows into the ranges that have their keys now.

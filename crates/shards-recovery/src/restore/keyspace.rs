@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use futures_util::TryStreamExt as _;
+use kontiki_code_size::CollectTree;
 use kontiki_shards::{
     Client, Keyspace, Raw, RawPut, Request, Response, Scope, Space, Span, Steer, TxnError, TxnOptions,
 };
@@ -126,7 +127,7 @@ impl<'a> KeyspaceRestore<'a> {
             let Some((last, _)) = pairs.last() else { return Ok(()) };
             start = Span::only(last).end;
             self.target.observer.advance(pairs.len() as u64);
-            self.commit(pairs.into_iter().map(|(key, _)| (key, None)).collect()).await?;
+            self.commit(pairs.into_iter().map(|(key, _)| (key, None)).collect_map()).await?;
         }
     }
 
@@ -152,7 +153,7 @@ impl<'a> KeyspaceRestore<'a> {
     async fn write(&self, changes: Vec<KeyChange>) -> Result<(), RestoreError> {
         self.target.observer.advance(changes.iter().map(|change| change.bytes() as u64).sum());
         let values = changes.into_iter().map(|change| (change.key.slice(PREFIX_BYTES..), change.value));
-        Ok(self.commit(values.collect()).await?)
+        Ok(self.commit(values.collect_map()).await?)
     }
 
     /// The keys are in order.

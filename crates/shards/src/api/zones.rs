@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use kontiki_code_size::CollectTree;
+
 use crate::api::cluster::{ClusterStatus, StoreId, StoreState};
 use crate::api::policy::Policy;
 use crate::api::range::RangeInfo;
@@ -97,7 +99,7 @@ impl Survival {
     #[must_use]
     pub fn of(cluster: &ClusterStatus, ranges: &[RangeInfo], policy: &Policy) -> Vec<Survival> {
         let stores = || cluster.stores.iter().filter(|store| store.info.state != StoreState::Removed);
-        let up: BTreeSet<StoreId> = stores().filter(|store| store.is_up).map(|store| store.info.id).collect();
+        let up: BTreeSet<StoreId> = stores().filter(|store| store.is_up).map(|store| store.info.id).collect_set();
         let mut groups = BTreeSet::from([&cluster.placement.descriptor.voters[..]]);
         for range in ranges {
             // In the last step of a move, the old and the new replica are both listed as voters. Judging that joint

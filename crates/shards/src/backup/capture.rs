@@ -7,6 +7,7 @@ use bytes::Bytes;
 use futures_util::future::{join, join_all};
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt as _, TryStreamExt as _};
+use kontiki_code_size::{ColdSort, CollectTree};
 use kontiki_txn::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -165,14 +166,14 @@ impl Captured {
             let Response::Ranges(confirmed) = response else { return Err(unexpected()) };
             ranges.extend(confirmed.into_iter().map(|range| (store, range)));
         }
-        ranges.sort_by(|(_, one), (_, other)| one.descriptor.span.start.cmp(&other.descriptor.span.start));
+        ranges.cold_sort_by(|(_, one), (_, other)| one.descriptor.span.start.cmp(&other.descriptor.span.start));
         Ok((Captured { client: client.clone(), number, asked, ranges }, round.trouble))
     }
 
     /// A range that nobody uses may have no leader until it gets a request.
     async fn wake_missing(&self) {
         let captured: BTreeMap<RangeId, &Span> =
-            self.ranges.iter().map(|(_, range)| (range.descriptor.id, &range.descriptor.span)).collect();
+            self.ranges.iter().map(|(_, range)| (range.descriptor.id, &range.descriptor.span)).collect_map();
         let all = self.client.ranges(Span::default()).await.unwrap_or_default();
         let missing = all.iter().filter(|range| captured.get(&range.descriptor.id) != Some(&&range.descriptor.span));
         let wakes: Vec<_> =

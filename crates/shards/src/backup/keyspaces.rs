@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use kontiki_code_size::CollectTree;
 use kontiki_txn::Timestamp;
 
 use crate::api::{Keyspace, KeyspaceDeletion};
@@ -16,7 +17,7 @@ impl Head {
     /// Makes keyspaces and deletions those of the moment `at`. `of_backup` are the settings that were saved with the rows, and
     /// `later` the first that were saved after that moment.
     pub fn rewind_deletions(&mut self, at: Timestamp, of_backup: &[(Bytes, Bytes)], later: &[(Bytes, Bytes)]) {
-        let mut records: BTreeMap<u32, KeyspaceDeletion> = deletions(later).collect();
+        let mut records: BTreeMap<u32, KeyspaceDeletion> = deletions(later).collect_map();
         // The backup may lack the rows of these keyspaces, whatever the change log says.
         records.extend(deletions(of_backup).filter(|(_, deletion)| deletion.expired.is_some()));
         self.settings.retain(|(key, value)| KeyspaceDeletion::read(key, value).is_none());
@@ -34,7 +35,7 @@ impl Head {
     /// The keyspaces for the placement service of a restored cluster, which must not reuse the IDs of deleted ones.
     pub fn keyspaces_with_tombstones(&self) -> Vec<Keyspace> {
         let mut by_id: BTreeMap<u32, Keyspace> =
-            self.keyspaces.iter().map(|keyspace| (keyspace.id, keyspace.clone())).collect();
+            self.keyspaces.iter().map(|keyspace| (keyspace.id, keyspace.clone())).collect_map();
         for (id, KeyspaceDeletion { name, expired, .. }) in deletions(&self.settings) {
             by_id.insert(id, if expired.is_some() { Keyspace::tombstone(id) } else { Keyspace { id, name } });
         }

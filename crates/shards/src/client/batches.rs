@@ -58,25 +58,29 @@ impl Client {
     }
 
     /// Sends a write for each batch of these keys. Returns all replies, or the first error when all batches have ended.
-    pub(super) async fn write_all(
-        &self,
-        keys: &[Bytes],
-        write: &(dyn Fn(Vec<Bytes>) -> Write + Sync),
-    ) -> Result<Vec<Reply>, Error> {
-        let batches = self.divide(keys, &|_| 0).await?;
-        let batches = batches.into_iter().map(|batch| self.write_batch(&keys[batch], write).boxed()).collect();
-        let replies: Result<Vec<_>, Error> = concurrently(batches).await.into_iter().collect();
-        Ok(replies?.into_iter().flatten().collect())
+    pub(super) fn write_all<'a>(
+        &'a self,
+        keys: &'a [Bytes],
+        write: &'a (dyn Fn(Vec<Bytes>) -> Write + Sync),
+    ) -> BoxFuture<'a, Result<Vec<Reply>, Error>> {
+        Box::pin(async move {
+            let batches = self.divide(keys, &|_| 0).await?;
+            let batches = batches.into_iter().map(|batch| self.write_batch(&keys[batch], write).boxed()).collect();
+            let replies: Result<Vec<_>, Error> = concurrently(batches).await.into_iter().collect();
+            Ok(replies?.into_iter().flatten().collect())
+        })
     }
 
     /// Like [`Client::write_all`], for writes whose reply is [`Reply::Done`].
-    pub(super) async fn finish_all(
-        &self,
-        keys: &[Bytes],
-        write: &(dyn Fn(Vec<Bytes>) -> Write + Sync),
-    ) -> Result<(), TxnError> {
-        let other = self.write_all(keys, write).await?.into_iter().find(|reply| *reply != Reply::Done);
-        other.map_or(Ok(()), |reply| Err(refusal(reply)))
+    pub(super) fn finish_all<'a>(
+        &'a self,
+        keys: &'a [Bytes],
+        write: &'a (dyn Fn(Vec<Bytes>) -> Write + Sync),
+    ) -> BoxFuture<'a, Result<(), TxnError>> {
+        Box::pin(async move {
+            let other = self.write_all(keys, write).await?.into_iter().find(|reply| *reply != Reply::Done);
+            other.map_or(Ok(()), |reply| Err(refusal(reply)))
+        })
     }
 
     /// If the range was split, the batch needs one request for each part.

@@ -9,6 +9,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use kontiki_txn::{
     Isolation, KeyError, LockInfo, Mutation, Prewrite, Read, Reply, Secondaries, Timestamp, View, Write, key,
 };
@@ -74,40 +75,43 @@ impl Commit {
 
     /// Takes the transaction to its commit. After an error other than [`TxnError::Undetermined`], the caller should roll
     /// it back.
-    pub async fn decide(&self) -> Result<Committed, TxnError> {
-        debug_assert!(self.keys.is_sorted_by(|a, b| a < b), "batches are spans of the keys");
-        debug_assert!(self.keys.iter().eq(self.mutations.iter().map(|mutation| &mutation.key)));
-        let batches = self.client().divide(&self.keys, &|at| self.mutations[at].value.len()).await?;
-        let request = self.request(batches.len()).await?;
-        let asynchronous = request.secondaries.is_some();
-        let batches = batches.into_iter().map(|batch| self.prewrite(&request, batch).boxed()).collect();
-        let mut batches = concurrently(batches).await;
-        if let Some(at) = batches.iter().find_map(|batch| batch.committed) {
-            return Ok(Committed { at, locked: Vec::new() });
-        }
+    pub fn decide(&self) -> BoxFuture<'_, Result<Committed, TxnError>> {
+        Box::pin(async move {
+            debug_assert!(self.keys.is_sorted_by(|a, b| a < b), "batches are spans of the keys");
+            debug_assert!(self.keys.iter().eq(self.mutations.iter().map(|mutation| &mutation.key)));
+            let batches = self.client().divide(&self.keys, &|at| self.mutations[at].value.len()).await?;
+            let request = self.request(batches.len()).await?;
+            let asynchronous = request.secondaries.is_some();
+            let batches = batches.into_iter().map(|batch| self.prewrite(&request, batch).boxed()).collect();
+            let mut batches = concurrently(batches).await;
+            if let Some(at) = batches.iter().find_map(|batch| batch.committed) {
+                return Ok(Committed { at, locked: Vec::new() });
+            }
 
-        let mut second_phase = batches.iter().any(|batch| batch.needs_second_phase);
-        // Whoever finishes an asynchronous commit for this client takes the same maximum from the locks, so both agree.
-        let mut at = batches.iter().map(|batch| batch.min_commit).max().unwrap_or_default();
-        // A try with one phase may have committed, even if later tries after a split have seemed to take locks.
-        let one_phase_in_doubt = request.one_phase && batches.iter().any(|batch| batch.delivery.in_doubt);
-        let refused = batches.iter_mut().filter(|batch| !batch.delivery.in_doubt).find_map(|batch| batch.error.take());
-        let failure = batches.iter_mut().find_map(|batch| batch.error.take());
-        match (refused, failure) {
-            // A key that was certainly never locked rules out every kind of commit.
-            (Some(error), _) => return Err(error),
-            // With two phases, nothing is committed before this client commits the primary key.
-            (None, Some(error)) if !one_phase_in_doubt && (!asynchronous || second_phase) => return Err(error),
-            (None, None) if !one_phase_in_doubt => {}
-            (None, failure) => match self.settle(failure).await? {
-                Settled::Locked(locks) => {
-                    second_phase = locks.iter().any(|lock| lock.secondaries.is_none());
-                    at = locks.iter().map(|lock| lock.min_commit).max().unwrap_or_default();
-                }
-                Settled::Committed(at) => return Ok(Committed { at, locked: self.keys.clone() }),
-            },
-        }
-        if second_phase { self.commit_primary(at).await } else { Ok(Committed { at, locked: self.keys.clone() }) }
+            let mut second_phase = batches.iter().any(|batch| batch.needs_second_phase);
+            // Whoever finishes an asynchronous commit for this client takes the same maximum from the locks, so both agree.
+            let mut at = batches.iter().map(|batch| batch.min_commit).max().unwrap_or_default();
+            // A try with one phase may have committed, even if later tries after a split have seemed to take locks.
+            let one_phase_in_doubt = request.one_phase && batches.iter().any(|batch| batch.delivery.in_doubt);
+            let refused =
+                batches.iter_mut().filter(|batch| !batch.delivery.in_doubt).find_map(|batch| batch.error.take());
+            let failure = batches.iter_mut().find_map(|batch| batch.error.take());
+            match (refused, failure) {
+                // A key that was certainly never locked rules out every kind of commit.
+                (Some(error), _) => return Err(error),
+                // With two phases, nothing is committed before this client commits the primary key.
+                (None, Some(error)) if !one_phase_in_doubt && (!asynchronous || second_phase) => return Err(error),
+                (None, None) if !one_phase_in_doubt => {}
+                (None, failure) => match self.settle(failure).await? {
+                    Settled::Locked(locks) => {
+                        second_phase = locks.iter().any(|lock| lock.secondaries.is_none());
+                        at = locks.iter().map(|lock| lock.min_commit).max().unwrap_or_default();
+                    }
+                    Settled::Committed(at) => return Ok(Committed { at, locked: self.keys.clone() }),
+                },
+            }
+            if second_phase { self.commit_primary(at).await } else { Ok(Committed { at, locked: self.keys.clone() }) }
+        })
     }
 
     /// What all prewrites have in common.

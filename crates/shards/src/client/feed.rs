@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use futures_util::future::join_all;
+use kontiki_code_size::{ColdSort, CollectTree};
 use kontiki_txn::{KeyChange, KeyError, Timestamp};
 
 use crate::api::{ChangesRequest, Error, ExtendedRequest, ExtendedResponse, Page, Position, Span, StoreId, Target};
@@ -136,59 +138,61 @@ impl Feed {
     #[must_use]
     pub fn resolved_by_tag(&self) -> BTreeMap<u64, Timestamp> {
         let lowest = |parts: &[Part]| Some((parts[0].tag, parts.iter().map(|part| part.position.resolved).min()?));
-        self.parts.chunk_by(|one, other| one.tag == other.tag).filter_map(lowest).collect()
+        self.parts.chunk_by(|one, other| one.tag == other.tag).filter_map(lowest).collect_map()
     }
 
     /// Asks the stores once, and returns the changes of each tag. Nothing is noted before the last wait has ended.
     #[doc(hidden)]
-    pub async fn step(&mut self) -> Result<BTreeMap<u64, Vec<KeyChange>>, TxnError> {
-        let (client, began) = (&self.client, self.client.now());
-        let mut routed = self.route().await?;
-        let is_any_behind = routed.iter().any(|(part, _)| part.is_behind);
-        let asks_all = !is_any_behind || self.asked.is_none_or(|asked| began >= asked + ALL_EVERY);
-        let requests = self.requests(&routed, asks_all, !is_any_behind);
-        let calls = requests.iter().map(|(store, _, request)| client.call_extended(*store, request.clone()));
-        let (mut found, mut reloaded) = (BTreeMap::<u64, Vec<KeyChange>>::new(), Vec::new());
-        let mut has_failed = false;
-        for ((store, places, _), response) in requests.iter().zip(join_all(calls).await) {
-            let pages = match response {
-                Ok(ExtendedResponse::Changes(pages)) if pages.len() == places.len() => pages,
-                Ok(_) => return Err(unexpected().into()),
-                Err(error) => vec![Err(error); places.len()],
-            };
-            for (place, page) in places.iter().zip(pages) {
-                let (part, route) = &mut routed[*place];
-                match page {
-                    Ok(Page { collected: Some(safe_point), .. }) => {
-                        return Err(KeyError::TooOld { at: part.position.resolved, safe_point }.into());
-                    }
-                    Ok(Page { changes, next, has_more, .. }) => {
-                        (part.position, part.is_behind, part.failing) = (next, has_more, None);
-                        found.entry(part.tag).or_default().extend(changes);
-                    }
-                    Err(error) if !client.learn(route, Some(*store), &error) => return Err(error.into()),
-                    Err(error) => {
-                        let (since, failures) =
-                            part.failing.map_or((began, 1), |(since, failures)| (since, failures + 1));
-                        if began > since + client.timeout {
-                            self.parts.iter_mut().for_each(|part| part.failing = None);
-                            return Err(client.give_up(&route.range, error).into());
+    pub fn step(&mut self) -> BoxFuture<'_, Result<BTreeMap<u64, Vec<KeyChange>>, TxnError>> {
+        Box::pin(async move {
+            let (client, began) = (&self.client, self.client.now());
+            let mut routed = self.route().await?;
+            let is_any_behind = routed.iter().any(|(part, _)| part.is_behind);
+            let asks_all = !is_any_behind || self.asked.is_none_or(|asked| began >= asked + ALL_EVERY);
+            let requests = self.requests(&routed, asks_all, !is_any_behind);
+            let calls = requests.iter().map(|(store, _, request)| client.call_extended(*store, request.clone()));
+            let (mut found, mut reloaded) = (BTreeMap::<u64, Vec<KeyChange>>::new(), Vec::new());
+            let mut has_failed = false;
+            for ((store, places, _), response) in requests.iter().zip(join_all(calls).await) {
+                let pages = match response {
+                    Ok(ExtendedResponse::Changes(pages)) if pages.len() == places.len() => pages,
+                    Ok(_) => return Err(unexpected().into()),
+                    Err(error) => vec![Err(error); places.len()],
+                };
+                for (place, page) in places.iter().zip(pages) {
+                    let (part, route) = &mut routed[*place];
+                    match page {
+                        Ok(Page { collected: Some(safe_point), .. }) => {
+                            return Err(KeyError::TooOld { at: part.position.resolved, safe_point }.into());
                         }
-                        (part.is_behind, part.failing, has_failed) = (false, Some((since, failures)), true);
-                        reloaded.extend((failures % FAILURES_BEFORE_RELOAD == 0).then(|| part.span.start.clone()));
+                        Ok(Page { changes, next, has_more, .. }) => {
+                            (part.position, part.is_behind, part.failing) = (next, has_more, None);
+                            found.entry(part.tag).or_default().extend(changes);
+                        }
+                        Err(error) if !client.learn(route, Some(*store), &error) => return Err(error.into()),
+                        Err(error) => {
+                            let (since, failures) =
+                                part.failing.map_or((began, 1), |(since, failures)| (since, failures + 1));
+                            if began > since + client.timeout {
+                                self.parts.iter_mut().for_each(|part| part.failing = None);
+                                return Err(client.give_up(&route.range, error).into());
+                            }
+                            (part.is_behind, part.failing, has_failed) = (false, Some((since, failures)), true);
+                            reloaded.extend((failures % FAILURES_BEFORE_RELOAD == 0).then(|| part.span.start.clone()));
+                        }
                     }
                 }
             }
-        }
-        let once = client.clone().with_patience(Duration::ZERO);
-        join_all(reloaded.iter().take(PARTS_MAX).map(|key| once.reload(key))).await;
-        found.retain(|_, changes| !changes.is_empty());
-        if found.is_empty() && (has_failed || requests.is_empty()) {
-            client.clock().sleep_until(began + AFTER_FAILURE).await;
-        }
-        self.parts = routed.into_iter().map(|(part, _)| part).collect();
-        self.asked = if asks_all { Some(began) } else { self.asked };
-        Ok(found)
+            let once = client.clone().with_patience(Duration::ZERO);
+            join_all(reloaded.iter().take(PARTS_MAX).map(|key| once.reload(key))).await;
+            found.retain(|_, changes| !changes.is_empty());
+            if found.is_empty() && (has_failed || requests.is_empty()) {
+                client.clock().sleep_until(began + AFTER_FAILURE).await;
+            }
+            self.parts = routed.into_iter().map(|(part, _)| part).collect();
+            self.asked = if asks_all { Some(began) } else { self.asked };
+            Ok(found)
+        })
     }
 
     /// Cuts and joins the parts so that each is in one range, as far as the client knows the ranges.
@@ -235,7 +239,7 @@ impl Feed {
         }
         let mut requests = Vec::new();
         for (store, mut places) in by_store {
-            places.sort_by_key(|place| routed[*place].0.position.resolved);
+            places.cold_sort_by_key(|place| routed[*place].0.position.resolved);
             for places in places.chunks(PARTS_MAX) {
                 let ask = |(part, Route { range, .. }): &(Part, Route)| {
                     let target = Target {

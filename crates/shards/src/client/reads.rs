@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use kontiki_txn::{Acquire, Acquired, KeyError, Read, Reply, Timestamp, View, Write, key};
 
 use super::backoff::Backoff;
@@ -99,27 +100,29 @@ impl Client {
     }
 
     /// Takes a pessimistic lock on one key. `request` is called for every try.
-    pub(super) async fn acquire(
-        &self,
-        key: &Bytes,
-        request: &(dyn Fn() -> Acquire + Sync),
-    ) -> Result<Acquired, TxnError> {
-        let (position, mut backoff) = (key::encode(key), self.backoff());
-        loop {
-            let (wait, asked) = (lock_wait(&backoff), self.clock().now());
-            let operation = |_: &Descriptor, _| Operation::WriteWhenFree(Write::Acquire(request()), wait);
-            let locks = match reply_of(self.send(&position, &mut Delivery::default(), &operation).await?.1)? {
-                Reply::Acquired(mut results) => return Ok(results.pop().ok_or_else(unexpected)?),
-                other => locks_in(other)?,
-            };
-            let waited = self.clock().now() >= asked + Duration::from_millis(wait);
-            let remains = self.resolve_for(Timestamp::ZERO, &locks, false).await?;
-            if backoff.left().is_zero() {
-                return Err(refusal(Reply::Refused(locks.into_iter().map(KeyError::Locked).collect())));
+    pub(super) fn acquire<'a>(
+        &'a self,
+        key: &'a Bytes,
+        request: &'a (dyn Fn() -> Acquire + Sync),
+    ) -> BoxFuture<'a, Result<Acquired, TxnError>> {
+        Box::pin(async move {
+            let (position, mut backoff) = (key::encode(key), self.backoff());
+            loop {
+                let (wait, asked) = (lock_wait(&backoff), self.clock().now());
+                let operation = |_: &Descriptor, _| Operation::WriteWhenFree(Write::Acquire(request()), wait);
+                let locks = match reply_of(self.send(&position, &mut Delivery::default(), &operation).await?.1)? {
+                    Reply::Acquired(mut results) => return Ok(results.pop().ok_or_else(unexpected)?),
+                    other => locks_in(other)?,
+                };
+                let waited = self.clock().now() >= asked + Duration::from_millis(wait);
+                let remains = self.resolve_for(Timestamp::ZERO, &locks, false).await?;
+                if backoff.left().is_zero() {
+                    return Err(refusal(Reply::Refused(locks.into_iter().map(KeyError::Locked).collect())));
+                }
+                if remains.blocking.is_some() && !waited {
+                    backoff.pause().await;
+                }
             }
-            if remains.blocking.is_some() && !waited {
-                backoff.pause().await;
-            }
-        }
+        })
     }
 }

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use kontiki_sync::{Mutex, MutexGuard};
 use kontiki_txn::Timestamp;
 use kontiki_world::Clock;
@@ -261,59 +262,66 @@ impl Client {
         }
     }
 
-    async fn load(&self, key: &[u8]) -> Result<Route, Error> {
-        let request = Request::Placement(Placement::Locate(Bytes::copy_from_slice(key)));
-        let Response::Ranges(ranges) = self.call(request).await? else { return Err(unexpected()) };
-        let info = ranges.into_iter().find(|info| info.descriptor.span.contains(key));
-        let info = info.ok_or_else(|| {
-            Error::Unavailable("the placement service does not know the range for this key yet".into())
-        })?;
-        let route = Route { range: Arc::new(info.descriptor), leader: info.leader };
-        self.cache().insert(route.clone());
-        Ok(route)
+    fn load<'a>(&'a self, key: &'a [u8]) -> BoxFuture<'a, Result<Route, Error>> {
+        Box::pin(async move {
+            let request = Request::Placement(Placement::Locate(Bytes::copy_from_slice(key)));
+            let Response::Ranges(ranges) = self.call(request).await? else { return Err(unexpected()) };
+            let info = ranges.into_iter().find(|info| info.descriptor.span.contains(key));
+            let info = info.ok_or_else(|| {
+                Error::Unavailable("the placement service does not know the range for this key yet".into())
+            })?;
+            let route = Route { range: Arc::new(info.descriptor), leader: info.leader };
+            self.cache().insert(route.clone());
+            Ok(route)
+        })
     }
 
     /// Like [`Client::at_key`]. `operation` also learns whether an earlier try is in doubt.
-    pub(super) async fn send(
-        &self,
-        key: &[u8],
-        delivery: &mut Delivery,
-        operation: &(dyn Fn(&Descriptor, bool) -> Operation + Sync),
-    ) -> Result<(Arc<Descriptor>, Response), Error> {
-        let (mut backoff, mut failures) = (self.backoff(), 0_u32);
-        // This loop does the waiting, also for placement.
-        let once = self.clone().with_patience(Duration::ZERO);
-        loop {
-            let route = match once.locate(key).await {
-                Ok(route) => route,
-                Err(Error::Unavailable(_) | Error::Busy | Error::NotLeader { .. }) if backoff.pause().await => continue,
-                Err(error) => return Err(delivery.conclude(error)),
-            };
-            let (range, any_replica) = (&route.range, delivery.any_replica);
-            let store = self.choose(&route, any_replica);
-            let target = Target { range: range.id, version: range.epoch.version, store, any_replica };
-            let request = Request::Range(target, operation(range, delivery.in_doubt));
-            let effect = effect_of(&request);
-            let error = match self.shared.service.call(store, request).await {
-                Ok(response) => return Ok((route.range, response)),
-                Err(error) => error,
-            };
-            failures += 1;
-            let may_repeat = delivery.note(&error, effect);
-            let passes = self.learn(&route, store, &error);
-            // These errors name the place to go to, so the first few need no pause.
-            let redirected = matches!(error, Error::NotLeader { leader: Some(_), .. } | Error::EpochNotMatch { .. })
-                && failures < FAILURES_BEFORE_RELOAD;
-            if !may_repeat || !passes {
-                return Err(delivery.conclude(error));
+    pub(super) fn send<'a>(
+        &'a self,
+        key: &'a [u8],
+        delivery: &'a mut Delivery,
+        operation: &'a (dyn Fn(&Descriptor, bool) -> Operation + Sync),
+    ) -> BoxFuture<'a, Result<(Arc<Descriptor>, Response), Error>> {
+        Box::pin(async move {
+            let (mut backoff, mut failures) = (self.backoff(), 0_u32);
+            // This loop does the waiting, also for placement.
+            let once = self.clone().with_patience(Duration::ZERO);
+            loop {
+                let route = match once.locate(key).await {
+                    Ok(route) => route,
+                    Err(Error::Unavailable(_) | Error::Busy | Error::NotLeader { .. }) if backoff.pause().await => {
+                        continue;
+                    }
+                    Err(error) => return Err(delivery.conclude(error)),
+                };
+                let (range, any_replica) = (&route.range, delivery.any_replica);
+                let store = self.choose(&route, any_replica);
+                let target = Target { range: range.id, version: range.epoch.version, store, any_replica };
+                let request = Request::Range(target, operation(range, delivery.in_doubt));
+                let effect = effect_of(&request);
+                let error = match self.shared.service.call(store, request).await {
+                    Ok(response) => return Ok((route.range, response)),
+                    Err(error) => error,
+                };
+                failures += 1;
+                let may_repeat = delivery.note(&error, effect);
+                let passes = self.learn(&route, store, &error);
+                // These errors name the place to go to, so the first few need no pause.
+                let redirected =
+                    matches!(error, Error::NotLeader { leader: Some(_), .. } | Error::EpochNotMatch { .. })
+                        && failures < FAILURES_BEFORE_RELOAD;
+                if !may_repeat || !passes {
+                    return Err(delivery.conclude(error));
+                }
+                if !redirected && !backoff.pause().await {
+                    return Err(delivery.conclude(self.give_up(range, error)));
+                }
+                if failures % FAILURES_BEFORE_RELOAD == 0 {
+                    once.reload(key).await;
+                }
             }
-            if !redirected && !backoff.pause().await {
-                return Err(delivery.conclude(self.give_up(range, error)));
-            }
-            if failures % FAILURES_BEFORE_RELOAD == 0 {
-                once.reload(key).await;
-            }
-        }
+        })
     }
 
     /// The last error is often only that of a store that does not lead, which says little by itself.

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use kontiki_code_size::CollectTree;
 use kontiki_health::runbooks::sharded;
 
 use crate::api::{ClusterStatus, Level, Policy, RangeInfo, StoreId, StoreState, Survival};
@@ -11,7 +12,7 @@ use crate::findings::{Finding, count, list};
 pub(super) fn of(cluster: &ClusterStatus, ranges: &[RangeInfo], policy: &Policy) -> Vec<Finding> {
     let serving = || cluster.stores.iter().filter(|store| store.info.state == StoreState::Serving);
     let zone = |store: StoreId| policy.labels(store).get(Level::Zone);
-    let zones: BTreeSet<&str> = serving().filter_map(|store| zone(store.info.id)).collect();
+    let zones: BTreeSet<&str> = serving().filter_map(|store| zone(store.info.id)).collect_set();
     let mut found = Vec::new();
     if let Some(unknown) = policy.leader_zones.iter().find(|wanted| !zones.contains(&wanted[..])) {
         let what = format!("Zone {unknown:?} is preferred for leaders, but has no serving store.");
@@ -55,7 +56,7 @@ fn exposure(cluster: &ClusterStatus, ranges: &[RangeInfo], policy: &Policy, zone
     let survival = Survival::of(cluster, ranges, policy).into_iter().find(|survival| survival.level == Level::Zone);
     let vital = survival?.vital.into_iter().next()?;
     let live = cluster.stores.iter().filter(|store| store.is_up && store.info.state == StoreState::Serving);
-    let live: BTreeSet<&str> = live.filter_map(|store| policy.labels(store.info.id).get(Level::Zone)).collect();
+    let live: BTreeSet<&str> = live.filter_map(|store| policy.labels(store.info.id).get(Level::Zone)).collect_set();
     // Even at best, some zone has this many replicas. The others must be a majority.
     let most_in_a_zone = cluster.replicas.div_ceil(zones.len().max(3) as u64);
     let has_enough_replicas = 2 * most_in_a_zone < cluster.replicas;

@@ -6,6 +6,7 @@ use crate::backup::Inventory;
 use crate::health::duties::DutyReport;
 use crate::{Client, Error, Request, Store, StoreId, StoreState, Warning};
 use futures_util::future::{join, join_all};
+use kontiki_code_size::ColdSort;
 use kontiki_health::duty::Status;
 use serde::{Deserialize, Serialize};
 
@@ -52,7 +53,7 @@ impl Checkup {
         let stores = store.stores().borrow().clone();
         let mut others: Vec<_> =
             stores.iter().filter(|it| it.state != StoreState::Removed && it.id != store.id()).map(|it| it.id).collect();
-        others.sort_by_key(|other| (*other < store.id(), *other));
+        others.cold_sort_by_key(|other| (*other < store.id(), *other));
         let misses = async |other: &StoreId| {
             let response = client.within(TIMEOUT, client.call_store(*other, Request::Waits)).await;
             matches!(response, None | Some(Err(Error::Unavailable(_) | Error::Unknown(_)))).then_some(*other)

@@ -12,6 +12,7 @@ use std::time::Duration;
 use crate::{Client, Closure, ClusterStatus, Placement, RangeInfo, Request, Response, Setting, Span};
 use crate::{StoreId, StoreInfo, StoreLoad, StoreState, StoreStatus};
 use futures_util::future::{BoxFuture, join_all, join3};
+use kontiki_code_size::{ColdSort, CollectTree};
 use kontiki_health::duty::Duty;
 use kontiki_health::runbooks::{attach, sharded, split};
 use kontiki_health::{ClusterHealth, Condition, Group, Member, Observation, Product, Remedy, State, Trouble, judge};
@@ -76,54 +77,67 @@ pub struct Health {
 
 impl Health {
     /// Asks all stores of `status`.
-    pub async fn look(mut status: ClusterStatus, client: &Client, examiner: &dyn Examiner) -> Health {
-        let began = client.now();
-        let elapsed = || client.now() - began;
-        let ask = async |store: &StoreStatus| {
-            let checkup = client.within(TIMEOUT, examiner.examine(status.cluster, &store.info)).await;
-            let is_hung =
-                checkup.is_none() && client.within(TIMEOUT / 6, examiner.is_listening(&store.info)).await == Some(true);
-            (store.info.id, checkup.unwrap_or(Err(if is_hung { Absence::Hung } else { Absence::Silent })))
-        };
-        let present = status.stores.iter().filter(|store| store.info.state != StoreState::Removed);
-        let answers = join_all(present.map(ask)).await;
-        let checkups: BTreeMap<StoreId, Checkup> =
-            answers.iter().filter_map(|(id, answer)| Some((*id, answer.clone().ok()?))).collect();
-        // Any other store may hang, or know only what was true before it was cut off.
-        let best = checkups.iter().min_by_key(|(id, it)| (it.is_cut_off, it.does_disk_hang, **id != status.store));
-        let client = &best.map_or_else(|| client.clone(), |(id, _)| client.through(*id));
-        let is_reached = best.is_some_and(|(_, checkup)| !checkup.is_cut_off);
-        if is_reached && status.stores.iter().any(|store| store.is_up && !checkups.contains_key(&store.info.id)) {
-            // Only the next report shows whether such a store has just ended, or still runs.
-            client
-                .within(Duration::from_millis(HEARD_MS).saturating_sub(elapsed()), std::future::pending::<()>())
-                .await;
-        }
-        let timeout = if is_reached { 2 * TIMEOUT } else { TIMEOUT / 2 };
-        let (now, ranges, marks) = join3(
-            client.within(timeout, client.call(Request::Placement(Placement::Cluster))),
-            client.within(timeout, client.ranges(Span::default())),
-            client.within(timeout, client.call(Request::Placement(Placement::Settings(findings::marks())))),
-        )
-        .await;
-        if let Some(Ok(Response::Cluster(now))) = now {
-            status = ClusterStatus { store: status.store, ..*now };
-        }
-        let mut ranges = ranges.and_then(Result::ok).unwrap_or_default();
-        let marks = if let Some(Ok(Response::Settings(_, marks))) = marks { Some(marks) } else { None };
-        let is_confirmed = marks.is_some() || is_reached;
-        correct(&mut status, &mut ranges, &checkups, is_confirmed);
-        let hung: Vec<StoreId> =
-            answers.iter().filter(|(_, answer)| matches!(answer, Err(Absence::Hung))).map(|(id, _)| *id).collect();
-        let mut health =
-            conclude(status, ranges, &checkups, &hung, marks.as_deref().unwrap_or_default(), is_confirmed, elapsed());
-        for (id, answer) in &answers {
-            if let Err(Absence::Refuses(reason)) = answer {
-                health.note_refusal(*id, reason);
+    pub fn look<'a>(
+        mut status: ClusterStatus,
+        client: &'a Client,
+        examiner: &'a dyn Examiner,
+    ) -> BoxFuture<'a, Health> {
+        Box::pin(async move {
+            let began = client.now();
+            let elapsed = || client.now() - began;
+            let ask = async |store: &StoreStatus| {
+                let checkup = client.within(TIMEOUT, examiner.examine(status.cluster, &store.info)).await;
+                let is_hung = checkup.is_none()
+                    && client.within(TIMEOUT / 6, examiner.is_listening(&store.info)).await == Some(true);
+                (store.info.id, checkup.unwrap_or(Err(if is_hung { Absence::Hung } else { Absence::Silent })))
+            };
+            let present = status.stores.iter().filter(|store| store.info.state != StoreState::Removed);
+            let answers = join_all(present.map(ask)).await;
+            let checkups: BTreeMap<StoreId, Checkup> =
+                answers.iter().filter_map(|(id, answer)| Some((*id, answer.clone().ok()?))).collect_map();
+            // Any other store may hang, or know only what was true before it was cut off.
+            let best = checkups.iter().min_by_key(|(id, it)| (it.is_cut_off, it.does_disk_hang, **id != status.store));
+            let client = &best.map_or_else(|| client.clone(), |(id, _)| client.through(*id));
+            let is_reached = best.is_some_and(|(_, checkup)| !checkup.is_cut_off);
+            if is_reached && status.stores.iter().any(|store| store.is_up && !checkups.contains_key(&store.info.id)) {
+                // Only the next report shows whether such a store has just ended, or still runs.
+                client
+                    .within(Duration::from_millis(HEARD_MS).saturating_sub(elapsed()), std::future::pending::<()>())
+                    .await;
             }
-        }
-        health.findings.sort_by_key(|finding| !finding.is_problem);
-        health
+            let timeout = if is_reached { 2 * TIMEOUT } else { TIMEOUT / 2 };
+            let (now, ranges, marks) = join3(
+                client.within(timeout, client.call(Request::Placement(Placement::Cluster))),
+                client.within(timeout, client.ranges(Span::default())),
+                client.within(timeout, client.call(Request::Placement(Placement::Settings(findings::marks())))),
+            )
+            .await;
+            if let Some(Ok(Response::Cluster(now))) = now {
+                status = ClusterStatus { store: status.store, ..*now };
+            }
+            let mut ranges = ranges.and_then(Result::ok).unwrap_or_default();
+            let marks = if let Some(Ok(Response::Settings(_, marks))) = marks { Some(marks) } else { None };
+            let is_confirmed = marks.is_some() || is_reached;
+            correct(&mut status, &mut ranges, &checkups, is_confirmed);
+            let hung: Vec<StoreId> =
+                answers.iter().filter(|(_, answer)| matches!(answer, Err(Absence::Hung))).map(|(id, _)| *id).collect();
+            let mut health = conclude(
+                status,
+                ranges,
+                &checkups,
+                &hung,
+                marks.as_deref().unwrap_or_default(),
+                is_confirmed,
+                elapsed(),
+            );
+            for (id, answer) in &answers {
+                if let Err(Absence::Refuses(reason)) = answer {
+                    health.note_refusal(*id, reason);
+                }
+            }
+            health.findings.cold_sort_by_key(|finding| !finding.is_problem);
+            health
+        })
     }
 
     /// The page of the manual for the action of the health status.
@@ -243,7 +257,7 @@ fn conclude(
     };
     let places =
         |voters: &[StoreId]| (0..stores.len()).filter(|place| voters.contains(&stores[*place].info.id)).collect();
-    let voters: BTreeSet<&[StoreId]> = ranges.iter().map(|range| &range.descriptor.voters[..]).collect();
+    let voters: BTreeSet<&[StoreId]> = ranges.iter().map(|range| &range.descriptor.voters[..]).collect_set();
     let mut groups =
         vec![Group { voters: places(placement), removed_voters: 0, is_vital: true, is_confirmed: Some(is_confirmed) }];
     groups.extend(voters.into_iter().map(|voters| Group {
@@ -262,7 +276,7 @@ fn conclude(
     let broken_links: Vec<_> = links.filter_map(|(id, other)| place(id).zip(place(other))).collect();
 
     // Several stores may have noticed the same.
-    let warnings: BTreeSet<_> = checkups.values().flat_map(|checkup| &checkup.warnings).collect();
+    let warnings: BTreeSet<_> = checkups.values().flat_map(|checkup| &checkup.warnings).collect_set();
     let mut found: Vec<Finding> =
         warnings.into_iter().map(|(what, advice)| Finding::problem(printable(what), printable(advice))).collect();
     found.extend(stores.iter().filter_map(|store| of_store(store, condition(store), checkups, is_confirmed)));
@@ -280,7 +294,7 @@ fn conclude(
             ),
         ));
     }
-    let conditions: BTreeMap<_, _> = stores.iter().map(|store| (store.info.id, condition(store))).collect();
+    let conditions: BTreeMap<_, _> = stores.iter().map(|store| (store.info.id, condition(store))).collect_map();
     // Placement misses the replicas of a store that is cut off, and no waiting brings them back.
     let is_any_cut_off = conditions.values().any(|condition| *condition == Condition::CutOff);
     let under_replicated = if is_any_cut_off { 0 } else { status.under_replicated };
@@ -313,7 +327,7 @@ fn conclude(
         Trouble { stops_writes, what: finding.what, action: action.to_owned() }
     };
     let duties = duties::gather(checkups);
-    let mut backups: BTreeSet<&String> = checkups.values().flat_map(|checkup| &checkup.backup_problems).collect();
+    let mut backups: BTreeSet<&String> = checkups.values().flat_map(|checkup| &checkup.backup_problems).collect_set();
     for duty in &duties {
         let Some(finding) = duty.finding() else { continue };
         // An expired certificate explains unreachable stores. The other duties suffer from those, so they come later.

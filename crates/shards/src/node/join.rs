@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use kontiki_code_size::CollectTree;
 use kontiki_tls::Connector;
 use kontiki_transport::{AskError, AskFailure, Dialer};
 use kontiki_world::entropy;
@@ -102,7 +103,7 @@ impl Applicant<'_> {
             service.call(None, Request::Steer(Steer::Drain(old.id))).await?;
         }
 
-        let peers = others.into_iter().map(|store| (store.id, store.peer_url)).collect();
+        let peers = others.into_iter().map(|store| (store.id, store.peer_url)).collect_map();
         let identity = Identity { cluster, token, peers, ..Identity::default() };
         if begun.as_ref() != Some(&identity) {
             *begun = Some(save(self.directory, identity.clone()).await.map_err(Setback::Final)?);

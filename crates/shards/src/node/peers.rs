@@ -8,6 +8,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kontiki_code_size::CollectTree;
 use kontiki_engine::{Event, Inbox};
 use kontiki_raft::NodeId;
 use kontiki_tls::{Connector, TlsUsage};
@@ -164,7 +165,7 @@ fn learn(identity: &mut Identity, stores: &[StoreInfo], is_current: bool) -> BTr
 /// Where to dial each peer. If the identity and other sources differ, any may be the newest.
 fn addresses(peers: &BTreeMap<StoreId, String>, others: &[(StoreId, String)]) -> Vec<(NodeId, Vec<String>)> {
     let urls = |store: StoreId, url: &String| {
-        let others: BTreeSet<_> = others.iter().filter(|other| other.0 == store && other.1 != *url).collect();
+        let others: BTreeSet<_> = others.iter().filter(|other| other.0 == store && other.1 != *url).collect_set();
         once(url).chain(others.into_iter().map(|(_, url)| url)).cloned().collect()
     };
     peers.iter().map(|(store, url)| (NodeId(store.0), urls(*store, url))).collect()

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kontiki_code_size::ColdSort;
 use kontiki_engine::{FIRST_STATE, Payload, decode_payload};
 use kontiki_log::{Finding, Inspection, LogError, What};
 use kontiki_raft::GroupId;
@@ -195,7 +196,7 @@ impl StoppedStore {
     pub fn items(&self, is_wanted: impl Fn(RangeId) -> bool, each: &mut dyn FnMut(Item) -> bool) -> Result<(), String> {
         let storage = self.storage(&self.identity().map_err(|error| error.to_string())?)??;
         let mut records: Vec<_> = records(&storage).map_err(|fault| fault.0)?.into_iter().collect();
-        records.sort_by(|(_, one), (_, other)| one.bounds.span.start.cmp(&other.bounds.span.start));
+        records.cold_sort_by(|(_, one), (_, other)| one.bounds.span.start.cmp(&other.bounds.span.start));
         for (id, record) in records.iter().filter(|(id, _)| *id != RangeId::PLACEMENT && is_wanted(*id)) {
             let goes_on = each(Item::Range(record.descriptor(*id), record.applied.index.0))
                 && list(&record.rows(storage.view()), each).map_err(|Fault(what)| format!("range {id}: {what}"))?;

@@ -3,6 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use kontiki_code_size::{ColdSort, CollectTree};
+
 use crate::api::{Plan, Policy, RangeId, RangeInfo, StoreId};
 use crate::placement::spread::Locations;
 use crate::placement::table::Globals;
@@ -65,7 +67,7 @@ pub fn plans(
     wrong_clocks: &[StoreId],
     range_bytes: u64,
 ) -> Vec<(RangeId, u64, Plan)> {
-    let shares = fitness.keys().map(|id| (*id, Share::default())).collect();
+    let shares = fitness.keys().map(|id| (*id, Share::default())).collect_map();
     let (locations, replica_weight) = (Locations::of(policy), (range_bytes / 4).max(1));
     let mut round = Round { fitness, wrong_clocks, policy, locations, shares, replica_weight, plans: BTreeMap::new() };
     let (ranges, replicas) = (ranges.iter(), globals.replicas as usize);
@@ -96,7 +98,7 @@ pub fn placement_voters(
     let of = |id: &StoreId| fitness.get(id).copied().unwrap_or(Fitness::Lost);
     let others = fitness.keys().filter(|id| !present.contains(id) && of(id) >= Fitness::Tight);
     let mut voters: Vec<StoreId> = present.iter().chain(others).copied().collect();
-    voters.sort_by_key(|id| std::cmp::Reverse(of(id).min(Fitness::Silent)));
+    voters.cold_sort_by_key(|id| std::cmp::Reverse(of(id).min(Fitness::Silent)));
     voters.truncate(wanted);
     // A store that leaves is kept only as long as the ranges need it, too.
     while voters.len() > replicas as usize && voters.last().is_some_and(|id| of(id) <= Fitness::Leaving) {
@@ -113,7 +115,7 @@ pub fn placement_voters(
         let Some((_, _, at, to)) = judged.min().filter(|(change, ..)| *change < [0; 3]) else { break };
         voters[at] = to;
     }
-    voters.sort_unstable();
+    voters.cold_sort();
     voters
 }
 
@@ -172,7 +174,7 @@ impl Round<'_> {
 
     fn plan_voters(&mut self, range: &RangeInfo, mut voters: Vec<StoreId>) {
         let (weight, present) = (self.weight(range), &range.descriptor.voters);
-        voters.sort_unstable();
+        voters.cold_sort();
         for id in voters.iter().filter(|id| !present.contains(id)) {
             self.share(*id).data += weight;
             self.share(*id).arriving += 1;
@@ -261,7 +263,7 @@ impl Round<'_> {
             return;
         }
         let mut sources = present.clone();
-        sources.sort_by_key(|id| self.data(*id));
+        sources.cold_sort_by_key(|id| self.data(*id));
         let found = sources.into_iter().rev().find_map(|from| {
             let data = self.data(from);
             let emptier =

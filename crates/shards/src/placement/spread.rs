@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use kontiki_code_size::CollectTree;
+
 use crate::api::{Level, Policy, StoreId};
 
 /// How many pairs of replicas share a zone, a rack and a host. Less is better, and zones count first. The fewest pairs mean the
@@ -24,7 +26,9 @@ impl Locations {
                 }
             })
         };
-        Locations(policy.stores.keys().map(|store| (*store, locate(*store))).filter(|(_, at)| *at != [0; 3]).collect())
+        Locations(
+            policy.stores.keys().map(|store| (*store, locate(*store))).filter(|(_, at)| *at != [0; 3]).collect_map(),
+        )
     }
 
     /// True if no store has a label, so that all choices are equally crowded.

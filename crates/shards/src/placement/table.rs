@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use kontiki_code_size::CollectTree;
 use kontiki_txn::{Fault, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -108,7 +109,7 @@ impl Table {
                 }
             }
         }
-        table.changed = table.ranges.all().map(|range| range.descriptor.id).collect();
+        table.changed = table.ranges.all().map(|range| range.descriptor.id).collect_set();
         Ok(table)
     }
 

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use kontiki_code_size::{ColdSort, CollectTree};
 
 use super::{Patience, Survey, Survivor};
 use crate::api::{Descriptor, RangeId, Span, StoreId};
@@ -73,7 +74,7 @@ pub fn is_quorum(replica: &Survivor, counts: impl Fn(StoreId) -> bool) -> bool {
 fn replicas(surveys: &[Survey]) -> Vec<Located<'_>> {
     let mut all = Vec::new();
     for survey in surveys {
-        let unapplied: BTreeSet<RangeId> = survey.unapplied.iter().copied().collect();
+        let unapplied: BTreeSet<RangeId> = survey.unapplied.iter().copied().collect_set();
         for replica in &survey.replicas {
             all.push(Located { store: survey.store, replica, is_applied: !unapplied.contains(&replica.descriptor.id) });
         }
@@ -116,7 +117,7 @@ pub fn groups<'s>(surveys: &'s [Survey], lost: &BTreeSet<StoreId>, patience: Pat
         let parents: BTreeMap<StoreId, RangeId> = lacking
             .filter(|survey| replica.voters.iter().flatten().any(|voter| *voter == survey.store))
             .filter_map(|survey| Some((survey.store, parent_before_split(survey, group.descriptor(), &groups)?)))
-            .collect();
+            .collect_map();
         if is_quorum(replica, |store| holders.contains(&(*id, store)) || parents.contains_key(&store)) {
             awaiting_splits.extend(parents.first_key_value().map(|(store, parent)| (*id, *store, *parent)));
         }
@@ -195,7 +196,7 @@ pub fn divide<'s>(surveys: &'s [Survey], groups: &BTreeMap<RangeId, Group<'s>>) 
         let is_healthy = claim.group.is_some_and(|group| group.is_healthy());
         (is_healthy, claim.descriptor.epoch.version, claim.last)
     };
-    claims.sort_by_key(|claim| std::cmp::Reverse(rank(claim)));
+    claims.cold_sort_by_key(|claim| std::cmp::Reverse(rank(claim)));
 
     let mut free = FreeKeys::all();
     let mut parts = Vec::new();
@@ -203,7 +204,7 @@ pub fn divide<'s>(surveys: &'s [Survey], groups: &BTreeMap<RangeId, Group<'s>>) 
         parts.extend(free.take(&claim.descriptor.span).into_iter().map(|span| Part { span, claim: Some(claim) }));
     }
     parts.extend(free.take(&Span::default()).into_iter().map(|span| Part { span, claim: None }));
-    parts.sort_by(|one, other| one.span.start.cmp(&other.span.start));
+    parts.cold_sort_by(|one, other| one.span.start.cmp(&other.span.start));
     parts
 }
 

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use kontiki_code_size::{ColdSort, CollectTree};
+
 use super::claims::{self, Claim, Group, Part, Quorum};
 use super::{Forced, IDS_SKIPPED, Patience, Plan, Step, Survey, VERSIONS_SKIPPED};
 use crate::api::{Descriptor, RangeId, Span, StoreId};
@@ -41,7 +43,7 @@ impl<'s> Knowledge<'s> {
     fn of(surveys: &'s [Survey]) -> Knowledge<'s> {
         let mut table: Vec<&Descriptor> =
             surveys.iter().flat_map(|survey| &survey.table).map(|range| &range.descriptor).collect();
-        table.sort_by_key(|range| (range.id, range.epoch, range.frozen));
+        table.cold_sort_by_key(|range| (range.id, range.epoch, range.frozen));
         table.dedup();
         let replicas = surveys.iter().flat_map(|survey| &survey.replicas).map(|replica| &replica.descriptor);
         let described = || replicas.clone().chain(table.iter().copied());
@@ -50,8 +52,8 @@ impl<'s> Knowledge<'s> {
         let next_id = surveys.iter().map(|survey| survey.next_id).max().unwrap_or(0);
         // If a range was forced at several stores, the highest version counts.
         let mut forced: Vec<(RangeId, Forced)> = surveys.iter().flat_map(|survey| survey.forced.clone()).collect();
-        forced.sort_by_key(|(_, forced)| forced.version);
-        let forced = forced.into_iter().collect();
+        forced.cold_sort_by_key(|(_, forced)| forced.version);
+        let forced = forced.into_iter().collect_map();
         Knowledge { surveys, table, version, used_ids, first_new_id: next_id.max(used_ids) + IDS_SKIPPED, forced }
     }
 
@@ -185,7 +187,7 @@ fn salvage_sources(successors: &[Successor<'_>]) -> BTreeSet<(StoreId, RangeId)>
         Origin::Salvaged(claim) => Some((claim.store, claim.descriptor.id)),
         Origin::Kept(_) | Origin::Empty => None,
     };
-    successors.iter().filter_map(source).collect()
+    successors.iter().filter_map(source).collect_set()
 }
 
 /// Removes the other replicas of a forced range if they could still elect a leader.
@@ -278,7 +280,7 @@ fn discarding(successors: &[Successor<'_>], groups: &BTreeMap<RangeId, Group<'_>
         Origin::Salvaged(claim) => claim.descriptor.id,
         Origin::Kept(_) | Origin::Empty => successor.id,
     });
-    let in_use: BTreeSet<RangeId> = in_use.collect();
+    let in_use: BTreeSet<RangeId> = in_use.collect_set();
     let serves_alone =
         |group: &Group<'_>| group.newest.replica.voters[0] == [group.newest.store] && !group.descriptor().frozen;
     let superseded = groups.iter().filter(|(id, group)| !in_use.contains(id) && serves_alone(group));

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use kontiki_code_size::ColdSort;
 use kontiki_txn::Timestamp;
 
 use crate::api::{Error, Keyspace, Plan, RangeId, RangeInfo, Response, Steer, StoreId, StoreInfo, StoreState};
@@ -156,7 +157,7 @@ impl Core {
             return invalid(format!("store {to} already has a replica of range {id}"));
         }
         let mut voters: Vec<StoreId> = present.iter().map(|store| if *store == from { to } else { *store }).collect();
-        voters.sort_unstable();
+        voters.cold_sort();
         if range.plan.voters.as_ref().is_some_and(|planned| *planned != voters) {
             return invalid(format!(
                 "a replica of range {id} is already being moved: try again when that move has finished"

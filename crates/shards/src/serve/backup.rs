@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use kontiki_code_size::CollectTree;
 
 use crate::api::{Backup, Column, Error, RangeInfo, Response, Row};
 use crate::command::Command;
@@ -66,7 +67,8 @@ impl Core {
             let term = replica.state().led_by(self.id())?.applied.term.0;
             Some((replica.id, CapturedRange { replica, term, rows: None, index: 0 }))
         });
-        let captured = Captured { ranges: led.collect(), holds_until: Some(self.now() + HOLD_MAX), used: self.now() };
+        let captured =
+            Captured { ranges: led.collect_map(), holds_until: Some(self.now() + HOLD_MAX), used: self.now() };
         let mut backups = self.backups.lock();
         if backups.len() >= BACKUPS_MAX {
             return Err(Error::Busy);

@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use kontiki_engine::Event;
 use kontiki_raft::GroupId;
 use kontiki_world::before;
@@ -198,8 +199,8 @@ impl Core {
     }
 
     /// Changes what placement knows. An update whose fate is unknown is repeated, unless that could undo a client's write.
-    pub async fn update(&self, update: Update, deadline: Duration) -> Result<Response, Error> {
-        self.propose_update(update, Takeover::Awaited, deadline).await
+    pub fn update(&self, update: Update, deadline: Duration) -> BoxFuture<'_, Result<Response, Error>> {
+        Box::pin(async move { self.propose_update(update, Takeover::Awaited, deadline).await })
     }
 
     /// Waits while this store completes the forced recovery of placement.
@@ -254,8 +255,10 @@ impl Core {
     }
 
     /// Waits until the table here has everything that was committed before this call.
-    pub async fn refresh_table(&self, deadline: Duration) -> Result<(), Error> {
-        while self.barrier(&self.placement_context(deadline).await?).await.is_err() {}
-        Ok(())
+    pub fn refresh_table(&self, deadline: Duration) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(async move {
+            while self.barrier(&self.placement_context(deadline).await?).await.is_err() {}
+            Ok(())
+        })
     }
 }

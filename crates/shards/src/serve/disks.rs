@@ -3,6 +3,8 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use kontiki_code_size::CollectTree;
+
 use crate::api::{Error, RangeId, StoreId, Warning};
 use crate::command::Command;
 use crate::question::{Answer, Health, Question, Ranges};
@@ -31,7 +33,7 @@ impl Core {
         };
         let answer = self.ask(&self.placement, &Question::Health(self.id(), health), self.deadline()).await;
         let healths = if let Some(Answer::Healths(healths)) = answer { healths } else { Vec::new() };
-        *self.healths.lock() = healths.into_iter().collect();
+        *self.healths.lock() = healths.into_iter().collect_map();
     }
 
     pub fn full_disk_warning(&self) -> Option<Warning> {

@@ -31,6 +31,8 @@ mod waiting;
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use futures_util::future::BoxFuture;
+
 use self::core::Core;
 use self::routing::RequestContext;
 use crate::api::{Error, ExtendedRequest, ExtendedResponse, Operation, Placement, Request, Response, Target};
@@ -40,61 +42,67 @@ const REQUESTS_MAX: u64 = 100_000;
 
 impl Core {
     /// Carries out a request.
-    pub async fn call(&self, request: Request) -> Result<Response, Error> {
-        let _counted = self.requests.enter(1, REQUESTS_MAX)?;
-        let deadline = self.deadline();
-        let only_looks = matches!(request, Request::Placement(Placement::Cluster) | Request::Counters);
-        if let Some(reason) = self.foreign_stores.refusal(|| self.now()).filter(|_| !only_looks) {
-            return Err(Error::Unavailable(reason));
-        }
-        match request {
-            Request::Range(target, operation) => {
-                self.counts.requests.fetch_add(1, Relaxed);
-                if self.is_closed.load(Relaxed) {
-                    Box::pin(self.admit(&operation, deadline)).await?;
-                }
-                if keyspaces::refusal(self, &operation).is_some() {
-                    Box::pin(keyspaces::confirm_refusal(self, &operation)).await?;
-                }
-                if let Operation::Read(read) = &operation
-                    && target.any_replica
-                    && let Some(reply) = Box::pin(self.read_resolved(target, read)).await
-                {
-                    return Ok(Response::Txn(reply));
-                }
-                self.operate(target, &operation).await
+    pub fn call(&self, request: Request) -> BoxFuture<'_, Result<Response, Error>> {
+        Box::pin(async move {
+            let _counted = self.requests.enter(1, REQUESTS_MAX)?;
+            let deadline = self.deadline();
+            let only_looks = matches!(request, Request::Placement(Placement::Cluster) | Request::Counters);
+            if let Some(reason) = self.foreign_stores.refusal(|| self.now()).filter(|_| !only_looks) {
+                return Err(Error::Unavailable(reason));
             }
-            Request::Placement(request) => Box::pin(self.placement(request, deadline)).await,
-            Request::Steer(order) => Box::pin(self.administer(order, deadline)).await,
-            Request::Backup(step) => Box::pin(self.backup(step, deadline)).await,
-            Request::Waits => Ok(self.lock_waits()),
-            Request::Counters => Ok(Response::Counters(Box::new(self.counters()))),
-        }
+            match request {
+                Request::Range(target, operation) => {
+                    self.counts.requests.fetch_add(1, Relaxed);
+                    if self.is_closed.load(Relaxed) {
+                        Box::pin(self.admit(&operation, deadline)).await?;
+                    }
+                    if keyspaces::refusal(self, &operation).is_some() {
+                        Box::pin(keyspaces::confirm_refusal(self, &operation)).await?;
+                    }
+                    if let Operation::Read(read) = &operation
+                        && target.any_replica
+                        && let Some(reply) = Box::pin(self.read_resolved(target, read)).await
+                    {
+                        return Ok(Response::Txn(reply));
+                    }
+                    self.operate(target, &operation).await
+                }
+                Request::Placement(request) => Box::pin(self.placement(request, deadline)).await,
+                Request::Steer(order) => Box::pin(self.administer(order, deadline)).await,
+                Request::Backup(step) => Box::pin(self.backup(step, deadline)).await,
+                Request::Waits => Ok(self.lock_waits()),
+                Request::Counters => Ok(Response::Counters(Box::new(self.counters()))),
+            }
+        })
     }
 
-    pub async fn call_extended(&self, request: ExtendedRequest) -> Result<ExtendedResponse, Error> {
-        // These calls mostly wait, so they do not count among the requests, which would make the store look busy.
-        let _counted = self.extended_requests.enter(1, REQUESTS_MAX)?;
-        if let Some(reason) = self.foreign_stores.refusal(|| self.now()).or_else(|| Some(self.closure()?.to_string())) {
-            return Err(Error::Unavailable(reason));
-        }
-        match request {
-            ExtendedRequest::Changes(request) => Ok(ExtendedResponse::Changes(self.changes(&request).await)),
-            ExtendedRequest::Confirm(claims) => {
-                Ok(ExtendedResponse::Confirmed(claims.iter().map(|it| self.confirm_claim(it)).collect()))
+    pub fn call_extended(&self, request: ExtendedRequest) -> BoxFuture<'_, Result<ExtendedResponse, Error>> {
+        Box::pin(async move {
+            // These calls mostly wait, so they do not count among the requests, which would make the store look busy.
+            let _counted = self.extended_requests.enter(1, REQUESTS_MAX)?;
+            if let Some(reason) =
+                self.foreign_stores.refusal(|| self.now()).or_else(|| Some(self.closure()?.to_string()))
+            {
+                return Err(Error::Unavailable(reason));
             }
-            ExtendedRequest::ChangeKeyspace(id, change, issued) => {
-                Box::pin(keyspaces::change(self, id, change, issued)).await.map(|()| ExtendedResponse::Done)
+            match request {
+                ExtendedRequest::Changes(request) => Ok(ExtendedResponse::Changes(self.changes(&request).await)),
+                ExtendedRequest::Confirm(claims) => {
+                    Ok(ExtendedResponse::Confirmed(claims.iter().map(|it| self.confirm_claim(it)).collect()))
+                }
+                ExtendedRequest::ChangeKeyspace(id, change, issued) => {
+                    Box::pin(keyspaces::change(self, id, change, issued)).await.map(|()| ExtendedResponse::Done)
+                }
+                ExtendedRequest::SupportsKeyspaceChanges => Ok(ExtendedResponse::Done),
+                ExtendedRequest::Backup(bytes) => match self.backup_handler.get() {
+                    Some(handler) => handler(bytes).await.map(ExtendedResponse::Bytes),
+                    None => Err(Error::Invalid(format!(
+                        "store {} has no backup destination: set --backup-to on all stores",
+                        self.id()
+                    ))),
+                },
             }
-            ExtendedRequest::SupportsKeyspaceChanges => Ok(ExtendedResponse::Done),
-            ExtendedRequest::Backup(bytes) => match self.backup_handler.get() {
-                Some(handler) => handler(bytes).await.map(ExtendedResponse::Bytes),
-                None => Err(Error::Invalid(format!(
-                    "store {} has no backup destination: set --backup-to on all stores",
-                    self.id()
-                ))),
-            },
-        }
+        })
     }
 
     /// Carries out an operation. If leader or bounds change meanwhile, it has no effect, and is tried again or sent elsewhere.

@@ -1,5 +1,7 @@
 //! The quotas of keyspaces. Such a keyspace has ranges of its own, so every store finds its size in the table.
 
+use kontiki_code_size::CollectTree;
+
 use crate::api::{Error, Keyspace, Scope, Span};
 use crate::serve::core::Core;
 use crate::serve::headroom;
@@ -14,7 +16,7 @@ impl Core {
             let table = self.table();
             (number, (Keyspace::bytes(number, spans.iter().flat_map(|span| table.ranges.within(span))), quota))
         };
-        let fills = limited.map(fill).collect();
+        let fills = limited.map(fill).collect_map();
         *self.quotas.lock() = fills;
         headroom::review(self);
     }

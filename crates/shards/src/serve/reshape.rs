@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use kontiki_code_size::ColdSort;
 use kontiki_txn::key;
 
 use crate::api::{Column, Error, KEY_BYTES_MAX, RangeId, RangeInfo, Response};
@@ -91,7 +92,7 @@ impl Core {
         if self.needs_encoded_bounds(context)? {
             found.samples.iter_mut().for_each(|(key, _)| *key = encoded_bound(std::mem::take(key)));
         }
-        found.samples.sort_unstable();
+        found.samples.cold_sort();
         // No bound comes between the samples of one key.
         found.samples.dedup_by(|(key, bytes), (kept, sum)| {
             *sum += if key == kept { *bytes } else { 0 };
@@ -122,7 +123,7 @@ impl Core {
             context.check_key(&key.slice(..key.len().min(KEY_BYTES_MAX)), key)?;
         }
         let mut keys: Vec<Bytes> = keys.iter().map(bound).filter(|key| *key > context.span.start).collect();
-        keys.sort_unstable();
+        keys.cold_sort();
         keys.dedup();
         if keys.is_empty() {
             let descriptor = self.rows(context, |record| record.descriptor(context.replica.id))?.1;

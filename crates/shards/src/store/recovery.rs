@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
+use kontiki_code_size::CollectTree;
 use kontiki_engine::{Committed, Engine, FIRST_STATE, Payload, decode_payload};
 use kontiki_log::{Log, Recovered};
 use kontiki_raft::{GroupId, Incarnation, LogPosition};
@@ -68,7 +69,7 @@ pub fn recover(
     let forced = forced_ranges(&view)?;
     drop(view);
 
-    let ids: BTreeSet<u64> = logs.keys().map(|group| group.0).chain(records.keys().copied()).collect();
+    let ids: BTreeSet<u64> = logs.keys().map(|group| group.0).chain(records.keys().copied()).collect_set();
     let mut orphans = BTreeSet::new();
     for id in ids.into_iter().map(RangeId) {
         let (record, incarnation) = (records.remove(&id.0), incarnations.get(&id.0));

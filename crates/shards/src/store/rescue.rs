@@ -1,9 +1,10 @@
 //! A store's part in a [rescue](crate::rescue). Only the steps that concern placement need it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use kontiki_code_size::CollectTree;
 use kontiki_engine::{FIRST_STATE, Holding};
 use kontiki_raft::{Configuration, GroupId, Index, LogPosition, NodeId};
 use kontiki_txn::Timestamp;
@@ -62,7 +63,7 @@ impl Store {
             ..Survey::default()
         };
         survey.next_id = core.table().globals.next_id;
-        let held: BTreeSet<RangeId> = holdings.iter().map(|holding| RangeId(holding.group.0)).collect();
+        let held: BTreeSet<RangeId> = holdings.iter().map(|holding| RangeId(holding.group.0)).collect_set();
         for holding in holdings {
             if holding.is_damaged {
                 survey.corrupt.push(RangeId(holding.group.0));
@@ -84,7 +85,7 @@ impl Store {
             survey.replicas.push(survivor(replica.id, record, FIRST_STATE, &record.configuration));
         }
         let versions = survey.replicas.iter().map(|replica| (replica.descriptor.id, replica.descriptor.epoch.version));
-        *core.surveyed.lock() = versions.collect();
+        *core.surveyed.lock() = versions.collect_map();
         Ok(survey)
     }
 
@@ -196,7 +197,7 @@ impl Store {
     /// waiting for the disk, the next run of the recovery sees that the step is due.
     fn forced_ranges(&self) -> Result<Vec<(RangeId, Forced)>, Error> {
         let rows = forced_ranges(&self.0.storage.view()).map_err(|fault| self.0.fail(fault))?;
-        let mut forced = BTreeMap::from_iter(rows);
+        let mut forced = rows.into_iter().collect_map();
         for replica in self.0.ranges() {
             forced.extend(replica.state().forced.map(|state| (replica.id, state)));
         }

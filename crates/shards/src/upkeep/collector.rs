@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use kontiki_code_size::CollectTree;
 use kontiki_health::span;
 use kontiki_txn::{KeyError, Timestamp};
 
@@ -137,5 +138,5 @@ fn due(core: &Core, millis: u64) -> BTreeMap<Scope, Timestamp> {
     let steps = judged
         .into_iter()
         .filter_map(|(scope, judged)| judged.filter(|(_, is_due)| *is_due).map(|(to, _)| (scope, to)));
-    steps.map(|(scope, to)| (if Some(to) == common { Scope::All } else { scope }, to)).collect()
+    steps.map(|(scope, to)| (if Some(to) == common { Scope::All } else { scope }, to)).collect_map()
 }

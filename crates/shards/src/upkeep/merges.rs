@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures_util::{StreamExt, stream};
+use kontiki_code_size::{ColdSort, CollectTree};
 use kontiki_world::before;
 
 use crate::api::{Error, Plan, RangeId, StoreId};
@@ -41,7 +42,7 @@ pub async fn run(core: Arc<Core>) {
             }
         }
         let sources: Vec<Arc<Replica>> = frozen.iter().filter_map(|id| core.replica(*id)).collect();
-        frozen = sources.iter().map(|source| source.id).collect();
+        frozen = sources.iter().map(|source| source.id).collect_set();
         let steps = sources.into_iter().map(|source| {
             let target = previous.remove(&source.id).map(|(_, target)| target);
             step(&core, source, target)
@@ -105,7 +106,7 @@ pub async fn bring_together(core: &Core, replica: &Replica) -> Result<(), Error>
         .min_by_key(|(from, to)| (core.is_up(*from), locations.change(&own.voters, *from, *to), *from == core.id()));
     let Some((from, to)) = best else { return Ok(()) };
     let mut voters: Vec<StoreId> = own.voters.iter().map(|store| if *store == from { to } else { *store }).collect();
-    voters.sort_unstable();
+    voters.cold_sort();
     let plans = vec![(own.id, own.epoch.members, Plan { voters: Some(voters), leader: None })];
     core.update(Update::Plans(plans), core.now() + core.settings.election_timeout()).await.map(drop)
 }

@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use kontiki_code_size::CollectTree;
+
 use crate::api::{Decision, Level, Placement, Policy, RangeInfo, StoreId, StoreInfo, StoreState};
 use crate::command::Update;
 use crate::findings::{count, list};
@@ -32,7 +34,7 @@ impl Shortfall {
     ) -> Option<Obstacle> {
         let of = |id: &StoreId| fitness.get(id).copied().unwrap_or(Fitness::Lost);
         let serving = stores.iter().filter(|store| store.state == StoreState::Serving).map(|store| store.id);
-        let staying: BTreeSet<StoreId> = serving.filter(|id| of(id) != Fitness::Lost).collect();
+        let staying: BTreeSet<StoreId> = serving.filter(|id| of(id) != Fitness::Lost).collect_set();
         // Removed stores stay in the list. A cluster that has always been small has lost nothing.
         let factor = core.table().globals.replicas;
         let wanted = stores.len().min(factor as usize);

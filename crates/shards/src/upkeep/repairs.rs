@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use kontiki_code_size::CollectTree;
 use kontiki_engine::Event;
 use kontiki_lsm::Damage;
 use kontiki_raft::{GroupId, NodeId};
@@ -93,7 +94,7 @@ async fn repair(core: &Core, damage: &[Damage]) {
     };
     let is_fit = |replica: &Replica| Some((replica.id, may_give_up(replica, &damaged_record(replica)?)));
     let found: Vec<_> = replicas.iter().filter_map(|replica| is_fit(replica)).collect();
-    *core.damaged.lock() = found.iter().copied().collect();
+    *core.damaged.lock() = found.iter().copied().collect_map();
     if found.is_empty() {
         return;
     }

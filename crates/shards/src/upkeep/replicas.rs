@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use kontiki_code_size::CollectTree;
 use kontiki_engine::Event;
 use kontiki_raft::{GroupId, Incarnation, Index, NodeId};
 use kontiki_world::before;
@@ -175,9 +176,9 @@ impl Steward<'_> {
         }
         let known: Vec<StoreId> = core.table().stores.keys().copied().collect();
         let up = known.into_iter().filter(|store| core.is_up(*store));
-        self.up_since = up.map(|store| (store, self.up_since.get(&store).copied().unwrap_or(now))).collect();
+        self.up_since = up.map(|store| (store, self.up_since.get(&store).copied().unwrap_or(now))).collect_map();
         let steady = self.up_since.iter().filter(|(_, since)| now > **since + core.silence_max() + self.rounds(1));
-        *core.steady_stores.lock() = steady.map(|(store, _)| *store).collect();
+        *core.steady_stores.lock() = steady.map(|(store, _)| *store).collect_set();
     }
 
     /// Does the next step for a range. True if it should be looked at again soon.

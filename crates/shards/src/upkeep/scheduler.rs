@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use kontiki_code_size::CollectTree;
 use kontiki_engine::Event;
 use kontiki_raft::{Configuration, GroupId, Term};
 
@@ -65,7 +66,7 @@ pub async fn run(core: Arc<Core>) {
         if stores.iter().any(|store| core.heard_of(store.id).is_none()) {
             continue; // it has just joined, and would count as silent
         }
-        let fitness: BTreeMap<_, _> = stores.iter().map(|store| (store.id, fitness(&core, store))).collect();
+        let fitness: BTreeMap<_, _> = stores.iter().map(|store| (store.id, fitness(&core, store))).collect_map();
         let policy = core.policy();
         let wanted = balance::placement_voters(&voters(&present), &fitness, globals.replicas, &Locations::of(&policy));
         // Clients get their timestamps from this leader, so it belongs into their zone, too.

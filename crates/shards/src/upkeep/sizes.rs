@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
+use kontiki_code_size::ColdSort;
 
 use crate::api::{Error, RangeId};
 use crate::jobs::Job;
@@ -51,7 +52,7 @@ pub async fn run(core: Arc<Core>) {
         searched.retain(|_, at| last_round < *at + interval * EXPIRY_ROUNDS);
         let needy = |replica: Arc<Replica>| Some((need(&core, &replica, period, &mut searched)?, replica));
         let mut needs: Vec<_> = core.ranges().into_iter().filter_map(needy).collect();
-        needs.sort_by(|a, b| a.0.cmp(&b.0));
+        needs.cold_sort_by(|a, b| a.0.cmp(&b.0));
         // What is not begun in this round is found again in the next one, after whatever is more urgent by then.
         let steps: Vec<_> =
             needs.into_iter().map(|(need, replica)| meet(&core, replica, need, last_round + interval)).collect();

@@ -10,6 +10,7 @@
 
 use std::path::Path;
 
+use kontiki_code_size::ColdSort;
 use kontiki_log::Identity as LogIdentity;
 use kontiki_raft::{Configuration, Incarnation, NodeId};
 use kontiki_world::Disk;
@@ -63,7 +64,7 @@ fn first_eight(digest: impl AsRef<[u8]>) -> u64 {
 #[must_use]
 pub fn member_id(peer_urls: &[String], token: &str) -> u64 {
     let mut urls = peer_urls.to_vec();
-    urls.sort_unstable();
+    urls.cold_sort();
     let mut hash = Sha1::new();
     hash.update(urls.concat());
     hash.update(token);
@@ -127,7 +128,7 @@ impl Identity {
                 peer_urls: member.peer_urls.clone(),
             })
             .collect();
-        members.sort_by_key(|member| member.id);
+        members.cold_sort_by_key(|member| member.id);
         if let Some(pair) = members.windows(2).find(|pair| pair[0].id == pair[1].id) {
             return Err(StartError::Configuration(format!(
                 "--initial-cluster assigns the same peer URLs to members {} and {}; each member needs its own peer \

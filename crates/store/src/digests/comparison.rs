@@ -9,6 +9,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
+use kontiki_code_size::CollectTree;
+
 use super::marks::{Mark, Marks};
 
 /// How often members send their marks to the leader, and the leader compares them. A difference is found within twice
@@ -81,7 +83,7 @@ impl Comparison {
         let index = differs.map(|mark| mark.index).max_by_key(|index| (known(*index), *index))?;
         let digest = |marks: &[Mark]| marks.iter().find(|mark| mark.index == index).map(|mark| mark.digest);
         let mut digests: BTreeMap<u64, u64> =
-            self.reports.iter().filter_map(|(member, marks)| Some((*member, digest(marks)?))).collect();
+            self.reports.iter().filter_map(|(member, marks)| Some((*member, digest(marks)?))).collect_map();
         digests.extend(own.at(index).map(|digest| (leader, digest)));
         Some((index, digests))
     }

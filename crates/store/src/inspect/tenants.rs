@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
+use kontiki_code_size::{ColdSort, CollectTree};
 use kontiki_engine::{Payload, decode_payload, is_tombstone};
 use kontiki_kv::{Command, RequestOp};
 use kontiki_log::{What, inspect};
@@ -52,7 +53,7 @@ pub fn tenant_logs(dir: &Path) -> Result<Vec<TenantLog>, InspectError> {
             });
         }
     }
-    logs.sort_by(|one, other| (&one.name, one.id).cmp(&(&other.name, other.id)));
+    logs.cold_sort_by(|one, other| (&one.name, one.id).cmp(&(&other.name, other.id)));
     Ok(logs)
 }
 
@@ -97,7 +98,7 @@ impl StoppedMember {
 
     /// The names of the tenants, by their IDs.
     pub(crate) fn tenant_names(&self) -> BTreeMap<u64, String> {
-        self.catalog().records.into_iter().map(|(id, (record, _))| (id, record.name.clone())).collect()
+        self.catalog().records.into_iter().map(|(id, (record, _))| (id, record.name.clone())).collect_map()
     }
 
     /// The tenant with this name, or with this ID in hexadecimal.

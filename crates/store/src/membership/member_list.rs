@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use kontiki_code_size::CollectTree;
 use kontiki_kv::{KvError, Member, Reader, Standing};
 use kontiki_raft::{Configuration, NodeId};
 
@@ -32,7 +33,7 @@ pub(crate) struct MemberList {
 impl MemberList {
     /// Combines this member's state with a configuration.
     pub fn read(reader: &Reader, configuration: &Configuration, identity: &Identity) -> Result<MemberList, KvError> {
-        let said: BTreeMap<u64, Member> = reader.members()?.into_iter().map(|member| (member.id, member)).collect();
+        let said: BTreeMap<u64, Member> = reader.members()?.into_iter().map(|member| (member.id, member)).collect_map();
         let standings = reader.standings()?;
         let standing = |wanted: Standing| standings.iter().filter(move |(_, standing)| *standing == wanted);
         let wanted = standing(Standing::Wanted).filter(|(id, _)| !configuration.is_member(NodeId(*id)));
@@ -43,17 +44,22 @@ impl MemberList {
                 .iter()
                 .filter(|(_, a)| a.incarnation.is_some())
                 .map(|(id, _)| id.0)
-                .collect(),
-            voting: configuration.members().iter().filter(|id| configuration.is_voter(**id)).map(|id| id.0).collect(),
+                .collect_set(),
+            voting: configuration
+                .members()
+                .iter()
+                .filter(|id| configuration.is_voter(**id))
+                .map(|id| id.0)
+                .collect_set(),
             wanted: wanted.filter_map(|(id, _)| said.get(id).cloned()).collect(),
-            removed: standing(Standing::Removed).map(|(id, _)| *id).collect(),
+            removed: standing(Standing::Removed).map(|(id, _)| *id).collect_set(),
         })
     }
 
     /// The peer URLs of the other members.
     pub fn others(&self, own: u64) -> BTreeMap<u64, Vec<String>> {
         let all = self.members.iter().chain(&self.wanted).filter(|member| member.id != own);
-        all.map(|member| (member.id, member.peer_urls.clone())).collect()
+        all.map(|member| (member.id, member.peer_urls.clone())).collect_map()
     }
 
     /// Encodes the list for a process that wants to join.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use kontiki_code_size::CollectTree;
 use tokio::time::timeout;
 
 use crate::data_dir::Identity;
@@ -20,7 +21,7 @@ impl Resolved {
     /// be resolved.
     pub async fn of<'a>(urls: impl IntoIterator<Item = &'a String>) -> Resolved {
         let urls = urls.into_iter().map(|url| normal(url)).filter(|url| url.starts_with("http"));
-        let distinct: BTreeSet<String> = urls.map(|url| authority(&url).to_owned()).collect();
+        let distinct: BTreeSet<String> = urls.map(|url| authority(&url).to_owned()).collect_set();
         let lookups = distinct.into_iter().map(|authority| {
             tokio::spawn(async move {
                 let found = timeout(RESOLVE_TIMEOUT, tokio::net::lookup_host(&authority)).await;

@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use kontiki_code_size::CollectTree;
 use kontiki_engine::{Payload, decode_payload};
 use kontiki_log::{Seen, What};
 use kontiki_raft::{Configuration, Index};
@@ -85,5 +86,5 @@ fn incarnations(survivor: &Survivor, identity: &Identity) -> Result<Incarnations
 
     let newest = configurations.pop_last().map(|(_, configuration)| configuration).unwrap_or_default();
     let recorded = newest.attributes.iter().filter_map(|(id, attributes)| Some((id.0, attributes.incarnation?.0)));
-    Ok(recorded.chain([(identity.member_id, identity.incarnation.0)]).collect())
+    Ok(recorded.chain([(identity.member_id, identity.incarnation.0)]).collect_set())
 }

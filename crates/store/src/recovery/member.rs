@@ -8,6 +8,7 @@ use std::io;
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 
+use kontiki_code_size::CollectTree;
 use kontiki_engine::{Payload, decode_payload};
 use kontiki_log::Entry;
 use kontiki_raft::{Configuration, Incarnation, LogPosition, NodeId};
@@ -244,7 +245,7 @@ fn write_data(
     peers.extend(logged_urls::logged_urls(&log.finish()?));
 
     let others = peers.into_iter().filter(|(id, _)| *id != identity.member_id);
-    let urls: BTreeSet<String> = others.flat_map(|(_, urls)| urls).collect();
+    let urls: BTreeSet<String> = others.flat_map(|(_, urls)| urls).collect_set();
     former_peers::write(&RealDisk, paths, &urls).map_err(write_error(&paths.former_peers))?;
     LineageFile { origin, name: None }.write(&RealDisk, paths).map_err(write_error(&paths.history))?;
     rebuilding::record(&RealDisk, paths, configuration.voters.len()).map_err(write_error(&paths.under_replicated))?;

@@ -6,6 +6,7 @@
 
 use std::cmp::Reverse;
 
+use kontiki_code_size::ColdSort;
 use kontiki_log::Recovered;
 use kontiki_raft::{Index, LogPosition, Term};
 
@@ -36,7 +37,7 @@ impl Merge {
     pub fn new(base: LogPosition, logs: &Logs<'_>) -> Merge {
         let mut ranked: Vec<(usize, &Recovered)> =
             logs.iter().enumerate().filter_map(|(survivor, log)| Some((survivor, (*log)?))).collect();
-        ranked.sort_by_key(|(survivor, log)| (Reverse(end(log)), *survivor));
+        ranked.cold_sort_by_key(|(survivor, log)| (Reverse(end(log)), *survivor));
 
         let mut steps = Vec::new();
         let mut position = base;

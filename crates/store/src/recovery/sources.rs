@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use kontiki_code_size::{ColdSort, CollectTree};
 use kontiki_engine::is_tombstone;
 use kontiki_kv::{Inspection, KvError};
 use kontiki_log::{Entry, Identity as LogIdentity, LogError, Recovered, Seen, What, inspect};
@@ -92,7 +93,7 @@ impl Checkpoint {
             group,
             outcome: if newest > last { Outcome::Incomplete { newest } } else { Outcome::Complete },
             state_from: self.taken.map(|(survivor, _)| survivor),
-            entries_from: merge.steps.iter().map(|step| step.survivor).collect(),
+            entries_from: merge.steps.iter().map(|step| step.survivor).collect_set(),
             last,
         }
     }
@@ -162,7 +163,7 @@ impl<'a> Sources<'a> {
                 Err(error) => pass_over(number, error),
             }
         }
-        states.sort_by_key(|(survivor, state)| (Reverse(state.applied().0), *survivor));
+        states.cold_sort_by_key(|(survivor, state)| (Reverse(state.applied().0), *survivor));
 
         let mut checkpoint = Checkpoint::default();
         for (survivor, state) in states {
@@ -214,7 +215,7 @@ impl<'a> Sources<'a> {
 
     /// Chooses and reads the entries of one group.
     pub fn merge_and_read(&self, group: GroupId, base: LogPosition) -> Result<(Merge, Vec<Entry>), RecoveryError> {
-        let mut merges = BTreeMap::from([(group, self.merge(group, base))]);
+        let mut merges = std::iter::once((group, self.merge(group, base))).collect_map();
         let entries = self.entries(&merges)?.remove(&group).unwrap_or_default();
         Ok((merges.remove(&group).expect("it was inserted above"), entries))
     }

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kontiki_code_size::ColdSort;
 use kontiki_engine::{FIRST_STATE, Payload, decode_payload};
 use kontiki_kv::{Command, KeyRange, Proposer, PutRequest, RangeRequest, RequestOp, TxnRequest};
 use kontiki_log::Entry;
@@ -71,7 +72,7 @@ impl Recovery<'_> {
         self.report.groups.push(directory);
 
         let mut records: Vec<&Record> = catalog.records.values().map(|(record, _)| &**record).collect();
-        records.sort_by_key(|record| (record.name.clone(), record.id));
+        records.cold_sort_by_key(|record| (record.name.clone(), record.id));
         for (done, record) in (1..).zip(records) {
             self.recover_listed(record)?;
             progress(done);

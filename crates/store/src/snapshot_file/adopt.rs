@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use kontiki_code_size::ColdSort;
 use kontiki_kv::SnapshotSource;
 use kontiki_raft::{Configuration, Incarnation, NodeId};
 use kontiki_world::entropy;
@@ -34,7 +35,7 @@ pub fn adopt(
     progress: &mut dyn FnMut(u64),
 ) -> Result<(), SnapshotError> {
     let mut members = adoption.members.clone();
-    members.sort_by_key(|member| member.id);
+    members.cold_sort_by_key(|member| member.id);
     let ids = |learners| members.iter().filter(move |member| member.is_learner == learners).map(|one| NodeId(one.id));
     let configuration = Configuration { learners: ids(true).collect(), ..Configuration::of(ids(false)) };
     let first = |member: &kontiki_kv::Member| FirstMember {

@@ -12,6 +12,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kontiki_code_size::CollectTree;
 use kontiki_transport::Stranger;
 use kontiki_world::{DirectoryLock, Disk};
 use tokio::sync::watch;
@@ -40,7 +41,7 @@ pub(super) fn record(disk: &dyn Disk, paths: &Paths, identity: &Identity, link: 
     let listed = MemberList::read(&link.reader(), &link.configuration.borrow(), identity).unwrap_or_default();
     let logged = identity.logged_urls.iter().filter(|(id, _)| *id != identity.member_id).cloned();
     let urls: BTreeSet<String> =
-        listed.others(identity.member_id).into_iter().chain(logged).flat_map(|(_, urls)| urls).collect();
+        listed.others(identity.member_id).into_iter().chain(logged).flat_map(|(_, urls)| urls).collect_set();
     write(disk, paths, &urls)
 }
 

@@ -4,6 +4,7 @@
 use std::fmt::{self, Write as _};
 use std::time::Duration;
 
+use kontiki_code_size::ColdSort;
 use kontiki_raft::Incarnation;
 use tokio::time::{Instant, sleep};
 
@@ -233,7 +234,7 @@ impl Call<'_> {
             peer_urls: member.peer_urls.clone(),
         });
         let mut members: Vec<FirstMember> = members.collect();
-        members.sort_by_key(|member| member.id);
+        members.cold_sort_by_key(|member| member.id);
         Ok(Joined { cluster_id: told.cluster_id, member_id: found.id, members, founds: false })
     }
 

@@ -14,6 +14,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kontiki_code_size::CollectTree;
 use kontiki_raft::NodeId;
 use kontiki_raft::planted::planted;
 use kontiki_world::before;
@@ -144,7 +145,7 @@ impl Host {
     fn pending_fences(&self) -> BTreeSet<Fence> {
         let catalog = self.catalog();
         let pending = catalog.fences.iter().filter(|(_, (request, _))| !request.is_recorded);
-        pending.map(|(id, (request, _))| (*id, request.epoch)).collect()
+        pending.map(|(id, (request, _))| (*id, request.epoch)).collect_set()
     }
 
     async fn work_on(self: Arc<Host>, fence: Fence) {

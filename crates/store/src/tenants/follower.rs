@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kontiki_code_size::CollectTree;
 use kontiki_engine::{FIRST_STATE, NewGroup};
 use kontiki_kv::{EventKind, KeyRange, RangeRequest};
 use kontiki_raft::{Configuration, GroupId, NodeId};
@@ -51,7 +52,7 @@ impl Host {
         for row in rows.kvs {
             Key::read(&row.key).into_iter().for_each(|key| catalog.set(key, Some(&row.value), row.mod_revision));
         }
-        let ids: BTreeSet<u64> = catalog.records.keys().chain(self.slots().keys()).copied().collect();
+        let ids: BTreeSet<u64> = catalog.records.keys().chain(self.slots().keys()).copied().collect_set();
         self.follow(ids, revision, |old| *old = catalog);
 
         let mut stream = store.watch_stream();
@@ -70,7 +71,7 @@ impl Host {
             let Some(revision) = events.last().map(|event| event.kv.mod_revision) else { continue };
             let changes = || events.iter().filter_map(|event| Some((Key::read(&event.kv.key)?, event)));
             let ids = changes().filter_map(|(key, _)| if let Key::Tenant(id) = key { Some(id) } else { None });
-            self.follow(ids.collect(), revision, |catalog| {
+            self.follow(ids.collect_set(), revision, |catalog| {
                 for (key, event) in changes() {
                     catalog.set(
                         key,

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 
+use kontiki_code_size::CollectTree;
 use kontiki_world::Disk;
 
 use crate::data_dir::{read_text, replace_text};
@@ -32,5 +33,5 @@ pub(super) fn read(disk: &dyn Disk, member_dir: &Path) -> io::Result<BTreeSet<u6
         return Ok(BTreeSet::new());
     }
     let text = read_text(disk, &path)?.unwrap_or_default();
-    Ok(text.lines().filter_map(|line| u64::from_str_radix(line.strip_prefix("member ")?, 16).ok()).collect())
+    Ok(text.lines().filter_map(|line| u64::from_str_radix(line.strip_prefix("member ")?, 16).ok()).collect_set())
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering::Relaxed;
 
+use kontiki_code_size::{ColdSort, CollectTree};
 use serde::{Deserialize, Serialize};
 
 use super::error::TenantError;
@@ -73,8 +74,8 @@ impl Identities {
         let bindings = self.bindings.iter().filter(|(_, binding)| is_wanted(&binding.tenant));
         let histories = self.name_histories.iter().filter(|(name, _)| is_wanted(name));
         Identities {
-            bindings: bindings.map(|(name, it)| (name.clone(), it.clone())).collect(),
-            name_histories: histories.map(|(name, it)| (name.clone(), it.clone())).collect(),
+            bindings: bindings.map(|(name, it)| (name.clone(), it.clone())).collect_map(),
+            name_histories: histories.map(|(name, it)| (name.clone(), it.clone())).collect_map(),
         }
     }
 
@@ -82,7 +83,7 @@ impl Identities {
     #[must_use]
     pub fn bound_to(&self, tenant: &str, lineage: u64) -> BTreeSet<String> {
         let is_own = |it: &Binding| !it.is_revoked && it.tenant == tenant && it.lineage == lineage;
-        self.bindings.iter().filter(|(_, binding)| is_own(binding)).map(|(name, _)| name.clone()).collect()
+        self.bindings.iter().filter(|(_, binding)| is_own(binding)).map(|(name, _)| name.clone()).collect_set()
     }
 
     fn entries(&self) -> Vec<(Key, serde_json::Value)> {
@@ -108,7 +109,7 @@ fn binds_to(binding: &Binding, record: &Record) -> bool {
 
 fn names_of(catalog: &Catalog, record: &Record) -> BTreeSet<String> {
     let own = catalog.bindings.iter().filter(|(_, (binding, _))| binds_to(binding, record));
-    own.map(|(name, _)| name.clone()).collect()
+    own.map(|(name, _)| name.clone()).collect_set()
 }
 
 fn check_common_name(name: &str) -> Result<(), TenantError> {
@@ -182,7 +183,7 @@ impl Plan {
         // Unbound names get the new time too, so that binding one again does not revive revoked certificates.
         let is_own = |binding: &Binding| binding.tenant == record.name && binding.lineage == lineage(record.id);
         let own = catalog.bindings.iter().filter(|(_, (binding, _))| is_own(binding)).map(|(name, _)| name);
-        let affected: BTreeSet<&String> = own.chain(&wanted).collect();
+        let affected: BTreeSet<&String> = own.chain(&wanted).collect_set();
         let mut revokes = false;
         for name in affected {
             let known = catalog.bindings.get(name);
@@ -250,8 +251,8 @@ impl Plan {
         let is_deleted = |record: &Record| matches!(record.state, State::Deleted { .. });
         let mut deleted: Vec<_> =
             catalog.records.values().filter(|(record, _)| is_deleted(record) && is_needed(&record.name)).collect();
-        deleted.sort_by_key(|(_, revision)| *revision);
-        let last: BTreeMap<_, _> = deleted.into_iter().map(|(record, _)| (&record.name, record)).collect();
+        deleted.cold_sort_by_key(|(_, revision)| *revision);
+        let last: BTreeMap<_, _> = deleted.into_iter().map(|(record, _)| (&record.name, record)).collect_map();
         for (name, record) in last {
             self.expect(&Key::Name(name.clone()), 0);
             self.write_history(catalog, name, &unrecorded_history(record));
@@ -318,7 +319,7 @@ impl Host {
     pub fn certificate_names(&self, record: &Record) -> BTreeMap<String, u64> {
         let catalog = self.catalog();
         let own = catalog.bindings.iter().filter(|(_, (binding, _))| binds_to(binding, record));
-        own.map(|(name, (binding, _))| (name.clone(), binding.since_ms)).collect()
+        own.map(|(name, (binding, _))| (name.clone(), binding.since_ms)).collect_map()
     }
 
     /// When the certificates for `kontiki-tenant:NAME` last began to belong to another tenant, or to none.
@@ -353,10 +354,10 @@ impl Host {
         // A name's first holder has no history. If that tenant is not restored, the next one must not get its
         // certificates.
         let first = |(name, id): (&String, &u64)| (name.clone(), NameHistory::beginning(lineage(*id), 0));
-        let mut name_histories: BTreeMap<_, _> = catalog.names.iter().map(first).collect();
+        let mut name_histories: BTreeMap<_, _> = catalog.names.iter().map(first).collect_map();
         name_histories.extend(catalog.name_histories.iter().map(|(name, (it, _))| (name.clone(), it.clone())));
         Identities {
-            bindings: catalog.bindings.iter().map(|(name, (it, _))| (name.clone(), it.clone())).collect(),
+            bindings: catalog.bindings.iter().map(|(name, (it, _))| (name.clone(), it.clone())).collect_map(),
             name_histories,
         }
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kontiki_code_size::CollectTree;
 use kontiki_raft::{GroupId, NodeId};
 
 use super::host::Host;
@@ -21,7 +22,7 @@ impl Host {
         loop {
             self.site.sleep(pause).await;
             let mut counts: BTreeMap<NodeId, usize> =
-                self.founders().into_iter().map(|(id, _)| (NodeId(id), 0)).collect();
+                self.founders().into_iter().map(|(id, _)| (NodeId(id), 0)).collect_map();
             let mut led = Vec::new();
             for slot in self.slots().values() {
                 let replica = &slot.shared().replica;

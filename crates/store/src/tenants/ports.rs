@@ -3,6 +3,8 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use kontiki_code_size::ColdSort;
+
 use super::admin::{Change, Port};
 use super::error::TenantError;
 use super::host::Host;
@@ -150,7 +152,7 @@ impl Host {
         let is_common = |position: &u16| layouts.iter().all(|layout| layout.port(*position).is_some());
         let mut positions: Vec<u16> =
             layouts.iter().take(1).flat_map(PortLayout::positions).filter(is_common).collect();
-        positions.sort_unstable();
+        positions.cold_sort();
         if positions.is_empty() {
             let advice = "start every member with --tenant-ports FIRST-LAST";
             return Err(TenantError::Invalid(format!(

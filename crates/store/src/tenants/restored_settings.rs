@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use kontiki_code_size::CollectTree;
 use serde::{Deserialize, Serialize};
 
 use super::admin::{Change, Port};
@@ -157,6 +158,6 @@ impl Host {
     pub fn port_numbers(&self, position: u16) -> BTreeSet<u16> {
         let members = self.roster.borrow().configuration.members();
         let catalog = self.catalog();
-        members.into_iter().filter_map(|member| catalog.last_port_layout(member.0)?.port(position)).collect()
+        members.into_iter().filter_map(|member| catalog.last_port_layout(member.0)?.port(position)).collect_set()
     }
 }

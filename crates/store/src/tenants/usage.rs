@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use kontiki_code_size::CollectTree;
+
 use super::backup_age::{BackupAge, BackupSurvey, Position};
 use super::host::Host;
 use super::slot::{Replica, Slot};
@@ -99,7 +101,7 @@ impl Host {
     #[must_use]
     pub fn leaderless_names(&self) -> BTreeSet<String> {
         let served = self.records().into_iter().filter(|record| record.state == State::Serving);
-        served.filter(|record| self.replica(record.id).leader.is_none()).map(|record| record.name.clone()).collect()
+        served.filter(|record| self.replica(record.id).leader.is_none()).map(|record| record.name.clone()).collect_set()
     }
 
     /// The times to write and sync the log that all tenants share.

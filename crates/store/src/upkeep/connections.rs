@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering::Relaxed;
 
+use kontiki_code_size::CollectTree;
 use kontiki_raft::NodeId;
 
 use crate::membership::addresses;
@@ -42,7 +43,7 @@ pub(crate) async fn follow(store: Store) {
                 }
                 let dialed = |(id, urls): (&u64, &Vec<String>)| (NodeId(*id), addresses(urls, &parts.identity, *id));
                 let peers: Vec<(NodeId, Vec<String>)> = others.iter().map(dialed).collect();
-                let removed: BTreeSet<NodeId> = directory.removed.iter().map(|id| NodeId(*id)).collect();
+                let removed: BTreeSet<NodeId> = directory.removed.iter().map(|id| NodeId(*id)).collect_set();
                 let learns = directory.members.iter().any(|member| member.id == own && member.is_learner);
                 parts.link.learner.store(learns, Relaxed);
                 let next = Some((peers, removed));

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use kontiki_code_size::CollectTree;
 use kontiki_kv::Event;
 use kontiki_raft::planted::planted;
 
@@ -48,7 +49,7 @@ impl Group {
     fn add(&mut self, name: WatchName, watch: Arc<Synced>) {
         match self {
             Group::One(first, other) => {
-                *self = Group::Many(BTreeMap::from([(*first, Arc::clone(other)), (name, watch)]));
+                *self = Group::Many([(*first, Arc::clone(other)), (name, watch)].into_iter().collect_map());
             }
             Group::Many(watches) => drop(watches.insert(name, watch)),
         }

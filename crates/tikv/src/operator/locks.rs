@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use kontiki_code_size::CollectTree;
 use kontiki_shards::{Client, ClusterStatus, Error, Request, Response, Span, StoreId, StoreState};
 use kontiki_txn::{Kind, LockInfo, Timestamp, Wait};
 
@@ -115,7 +116,7 @@ pub async fn find(client: &Client, span: Span, limit: u32) -> Result<Vec<LockInf
 
 /// Heartbeats extend only the primary lock, so that one shows how long a transaction lives.
 async fn primary_ttls(client: &Client, locks: &[LockInfo]) -> Result<BTreeMap<(Timestamp, Bytes), Option<u64>>, Error> {
-    let transactions: BTreeSet<_> = locks.iter().map(|lock| (lock.start, lock.primary.clone())).collect();
+    let transactions: BTreeSet<_> = locks.iter().map(|lock| (lock.start, lock.primary.clone())).collect_set();
     let lookups = stream::iter(transactions).map(|(start, primary)| async move {
         let found = client.locks(Span::only(&primary), 1).await?;
         Ok(((start, primary), found.iter().find(|lock| lock.start == start).map(|lock| lock.ttl)))

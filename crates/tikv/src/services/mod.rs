@@ -20,7 +20,7 @@ use crate::envelope;
 use crate::grpc::{Frame, decode};
 use crate::introduction::Introduction;
 use crate::method::Method;
-use crate::services::keys::{at_range, whole};
+use crate::services::keys::{at_range, range_call, whole};
 use crate::services::outcome::Outcome;
 use crate::services::placement::{members, regions, safe_points};
 use crate::shared::{Server, Share};
@@ -67,39 +67,40 @@ pub(crate) async fn session<'s>(server: &'s Server, caller: &'s Caller) -> Resul
 }
 
 async fn dispatch(server: &Session<'_>, method: Method, bytes: Bytes) -> Result<Outcome, Status> {
-    match method {
-        Method::RawGet => at_range::<pb::RawGetRequest>(server, bytes).await,
-        Method::RawBatchGet => at_range::<pb::RawBatchGetRequest>(server, bytes).await,
-        Method::RawPut => at_range::<pb::RawPutRequest>(server, bytes).await,
-        Method::RawBatchPut => at_range::<pb::RawBatchPutRequest>(server, bytes).await,
-        Method::RawDelete => at_range::<pb::RawDeleteRequest>(server, bytes).await,
-        Method::RawBatchDelete => at_range::<pb::RawBatchDeleteRequest>(server, bytes).await,
-        Method::RawDeleteRange => at_range::<pb::RawDeleteRangeRequest>(server, bytes).await,
-        Method::RawScan => at_range::<pb::RawScanRequest>(server, bytes).await,
-        Method::RawBatchScan => at_range::<pb::RawBatchScanRequest>(server, bytes).await,
-        Method::RawGetKeyTTL => at_range::<pb::RawGetKeyTtlRequest>(server, bytes).await,
-        Method::RawCompareAndSwap => at_range::<pb::RawCasRequest>(server, bytes).await,
-        Method::RawChecksum => at_range::<pb::RawChecksumRequest>(server, bytes).await,
-        Method::KvGet => at_range::<pb::GetRequest>(server, bytes).await,
-        Method::KvBatchGet => at_range::<pb::BatchGetRequest>(server, bytes).await,
-        Method::KvScan => at_range::<pb::ScanRequest>(server, bytes).await,
-        Method::KvScanLock => at_range::<pb::ScanLockRequest>(server, bytes).await,
-        Method::MvccGetByKey => at_range::<pb::MvccGetByKeyRequest>(server, bytes).await,
-        Method::KvPrewrite => at_range::<pb::PrewriteRequest>(server, bytes).await,
-        Method::KvCommit => at_range::<pb::CommitRequest>(server, bytes).await,
-        Method::KvBatchRollback => at_range::<pb::BatchRollbackRequest>(server, bytes).await,
-        Method::KvCleanup => at_range::<pb::CleanupRequest>(server, bytes).await,
-        Method::KvPessimisticLock => at_range::<pb::PessimisticLockRequest>(server, bytes).await,
-        Method::KVPessimisticRollback => at_range::<pb::PessimisticRollbackRequest>(server, bytes).await,
-        Method::KvTxnHeartBeat => at_range::<pb::TxnHeartBeatRequest>(server, bytes).await,
-        Method::KvCheckTxnStatus => at_range::<pb::CheckTxnStatusRequest>(server, bytes).await,
-        Method::KvCheckSecondaryLocks => at_range::<pb::CheckSecondaryLocksRequest>(server, bytes).await,
-        Method::KvResolveLock => at_range::<pb::ResolveLockRequest>(server, bytes).await,
-        Method::KvDeleteRange => at_range::<pb::DeleteRangeRequest>(server, bytes).await,
-        Method::SplitRegion => at_range::<pb::SplitRegionRequest>(server, bytes).await,
+    let decode_call = match method {
+        Method::RawGet => range_call::<pb::RawGetRequest>,
+        Method::RawBatchGet => range_call::<pb::RawBatchGetRequest>,
+        Method::RawPut => range_call::<pb::RawPutRequest>,
+        Method::RawBatchPut => range_call::<pb::RawBatchPutRequest>,
+        Method::RawDelete => range_call::<pb::RawDeleteRequest>,
+        Method::RawBatchDelete => range_call::<pb::RawBatchDeleteRequest>,
+        Method::RawDeleteRange => range_call::<pb::RawDeleteRangeRequest>,
+        Method::RawScan => range_call::<pb::RawScanRequest>,
+        Method::RawBatchScan => range_call::<pb::RawBatchScanRequest>,
+        Method::RawGetKeyTTL => range_call::<pb::RawGetKeyTtlRequest>,
+        Method::RawCompareAndSwap => range_call::<pb::RawCasRequest>,
+        Method::RawChecksum => range_call::<pb::RawChecksumRequest>,
+        Method::KvGet => range_call::<pb::GetRequest>,
+        Method::KvBatchGet => range_call::<pb::BatchGetRequest>,
+        Method::KvScan => range_call::<pb::ScanRequest>,
+        Method::KvScanLock => range_call::<pb::ScanLockRequest>,
+        Method::MvccGetByKey => range_call::<pb::MvccGetByKeyRequest>,
+        Method::KvPrewrite => range_call::<pb::PrewriteRequest>,
+        Method::KvCommit => range_call::<pb::CommitRequest>,
+        Method::KvBatchRollback => range_call::<pb::BatchRollbackRequest>,
+        Method::KvCleanup => range_call::<pb::CleanupRequest>,
+        Method::KvPessimisticLock => range_call::<pb::PessimisticLockRequest>,
+        Method::KVPessimisticRollback => range_call::<pb::PessimisticRollbackRequest>,
+        Method::KvTxnHeartBeat => range_call::<pb::TxnHeartBeatRequest>,
+        Method::KvCheckTxnStatus => range_call::<pb::CheckTxnStatusRequest>,
+        Method::KvCheckSecondaryLocks => range_call::<pb::CheckSecondaryLocksRequest>,
+        Method::KvResolveLock => range_call::<pb::ResolveLockRequest>,
+        Method::KvDeleteRange => range_call::<pb::DeleteRangeRequest>,
+        Method::SplitRegion => range_call::<pb::SplitRegionRequest>,
         // These are rare, and their futures are large.
-        _ => Box::pin(dispatch_rare(server, method, bytes)).await.map(|frame| Outcome { frame, failed: false }),
-    }
+        _ => return Box::pin(dispatch_rare(server, method, bytes)).await.map(|frame| Outcome { frame, failed: false }),
+    };
+    at_range(server, decode_call(bytes.clone())?, bytes).await
 }
 
 async fn dispatch_rare(server: &Session<'_>, method: Method, bytes: Bytes) -> Result<Frame, Status> {

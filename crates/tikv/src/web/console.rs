@@ -6,6 +6,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode};
+use kontiki_code_size::ColdSort;
 use kontiki_rpc_server::metrics::Timeline;
 use kontiki_shards::{Keyspace, RangeInfo, Span, Store, StoreId};
 use percent_encoding::percent_decode_str;
@@ -118,10 +119,10 @@ impl Query {
         let mut found: Vec<_> = ranges.iter().filter(is_found).collect();
         match self.sort {
             Sort::Keys => {}
-            Sort::Id => found.sort_by_key(|range| range.descriptor.id),
-            Sort::Leader => found.sort_by_key(|range| range.leader),
-            Sort::Size => found.sort_by_key(|range| Reverse(range.bytes)),
-            Sort::Load => found.sort_by_key(|range| Reverse(range.load)),
+            Sort::Id => found.cold_sort_by_key(|range| range.descriptor.id),
+            Sort::Leader => found.cold_sort_by_key(|range| range.leader),
+            Sort::Size => found.cold_sort_by_key(|range| Reverse(range.bytes)),
+            Sort::Load => found.cold_sort_by_key(|range| Reverse(range.load)),
         }
         found
     }

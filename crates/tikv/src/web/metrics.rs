@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::time::Duration;
 
+use kontiki_code_size::CollectTree;
 use kontiki_health::{ClusterHealth, State};
 use kontiki_rpc_server::ConnectionCounters;
 use kontiki_rpc_server::certificates::renewal_status;
@@ -351,7 +352,7 @@ fn survival(text: &mut Text, health: &Health) {
     }
     let zones = health.status.stores.iter().filter(|store| store.info.state != StoreState::Removed);
     let zones: BTreeSet<&str> =
-        zones.filter_map(|store| health.policy.labels(store.info.id).get(Level::Zone)).collect();
+        zones.filter_map(|store| health.policy.labels(store.info.id).get(Level::Zone)).collect_set();
     single(text, "kontiki_cluster_zones", "Number of zones that contain at least one store.", zones.len());
 }
 

@@ -5,6 +5,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
+use kontiki_code_size::CollectTree;
 use kontiki_kv::Command;
 use kontiki_kv::standby::{Request, Response, Role};
 
@@ -96,7 +97,7 @@ pub(super) async fn ensure<R: Remote>(pair: &Pair<R>, id: i64) -> Result<(), Sta
 /// Gives etcd the source's leases.
 pub(in crate::standby) async fn mirror_leases<R: Remote>(pair: &Pair<R>, ask: Ask) -> Result<(), StandbyError> {
     let etcd = &pair.standby;
-    let own: BTreeSet<i64> = etcd.lease_ids().await.map_err(StandbyError::at_standby)?.into_iter().collect();
+    let own: BTreeSet<i64> = etcd.lease_ids().await.map_err(StandbyError::at_standby)?.into_iter().collect_set();
     let wanted = leases_of(&pair.source).await.map_err(StandbyError::at_source)?;
     let revision = pair.source_head().await?.revision;
     let new: Vec<_> = wanted.iter().filter(|(id, _)| !own.contains(id)).collect();

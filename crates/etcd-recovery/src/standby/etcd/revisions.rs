@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kontiki_code_size::{ColdSort, CollectTree};
 use kontiki_kv::standby::{Refusal, Replay, Revision};
 use kontiki_kv::{
     Command, Compare, CompareResult, CompareTarget, DeleteRangeRequest, KeyRange, KeyValue, PutRequest, RangeRequest,
@@ -25,7 +26,7 @@ pub(in crate::standby) async fn replay<R: Remote>(pair: &Pair<R>, batch: &Replay
     let etcd = &pair.standby;
     for revision in &batch.revisions {
         let puts = revision.changes.iter().filter(|change| change.version != 0 && change.lease != 0);
-        for lease in puts.map(|put| put.lease).collect::<BTreeSet<i64>>() {
+        for lease in puts.map(|put| put.lease).collect_set() {
             leases::ensure(pair, lease).await?;
         }
         let number = revision.revision;
@@ -57,7 +58,7 @@ pub(in crate::standby) async fn replay<R: Remote>(pair: &Pair<R>, batch: &Replay
 async fn command_for(etcd: &impl Remote, revision: &Revision) -> Result<Command, CallError> {
     let changes = &revision.changes;
     let compare = guard(&changes[0], revision.revision);
-    let keys: BTreeSet<&Bytes> = changes.iter().map(|change| &change.key).collect();
+    let keys: BTreeSet<&Bytes> = changes.iter().map(|change| &change.key).collect_set();
     if changes.len() <= OPERATIONS_MAX && keys.len() == changes.len() {
         let success = changes.iter().map(operation).collect();
         return Ok(Command::Txn(TxnRequest { compare, success, failure: Vec::new() }));
@@ -66,7 +67,7 @@ async fn command_for(etcd: &impl Remote, revision: &Revision) -> Result<Command,
     if let Some(id) = revoked_lease(etcd, changes).await? {
         return Ok(Command::LeaseRevoke { id });
     }
-    let puts: BTreeSet<&Bytes> = changes.iter().filter(|change| change.version != 0).map(|put| &put.key).collect();
+    let puts: BTreeSet<&Bytes> = changes.iter().filter(|change| change.version != 0).map(|put| &put.key).collect_set();
     let count =
         async |range| Ok(etcd.range(&RangeRequest { range, count_only: true, ..RangeRequest::default() }).await?.count);
     // etcd lets a transaction delete a key that it has put only if the two operations are in different nested
@@ -130,7 +131,7 @@ async fn revoked_lease(etcd: &impl Remote, changes: &[KeyValue]) -> Result<Optio
     let first = etcd.range(&RangeRequest { range: single(&changes[0].key), ..RangeRequest::default() }).await?;
     let Some(id) = first.kvs.first().map(|kv| kv.lease).filter(|id| *id != 0) else { return Ok(None) };
     let mut attached = etcd.lease(id, true).await?.keys;
-    attached.sort();
+    attached.cold_sort();
     Ok(attached.iter().eq(changes.iter().map(|change| &change.key)).then_some(id))
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kontiki_code_size::CollectTree;
 
 use super::ranges::Grants;
 use super::records::{Role, User};
@@ -42,7 +43,7 @@ pub(super) fn decode_user(name: &[u8], row: &Bytes) -> Result<User, KvError> {
     whole(Table::AuthUsers, row, |decoder| {
         let (password, since) = (read_password(decoder)?, decoder.varint()?);
         let roles: Vec<String> = decoder.list(Decoder::text)?;
-        let roles: BTreeSet<Arc<str>> = roles.into_iter().map(Arc::from).collect();
+        let roles: BTreeSet<Arc<str>> = roles.into_iter().map(Arc::from).collect_set();
         Ok(User { name, password, since, roles, grants: Arc::new(Grants::default()) })
     })
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kontiki_code_size::{ColdSort, CollectTree};
 
 use super::STATE_ROW;
 use super::codec::{encode_role, encode_token, encode_user};
@@ -48,7 +49,7 @@ pub(crate) fn load(
 ) {
     for (name, given) in roles {
         let mut permissions = given.clone();
-        permissions.sort_by(|a, b| (&a.range.key, &a.range.range_end).cmp(&(&b.range.key, &b.range.range_end)));
+        permissions.cold_sort_by(|a, b| (&a.range.key, &a.range.range_end).cmp(&(&b.range.key, &b.range.range_end)));
         // etcd can have a range twice, and then grants both.
         permissions.dedup_by(|later, kept| {
             if later.range == kept.range && later.kind != kept.kind {
@@ -59,7 +60,7 @@ pub(crate) fn load(
         write_role(state, Role { name: Arc::from(&**name), permissions });
     }
     for (name, password, roles) in users {
-        let (name, roles) = (Arc::from(&**name), roles.iter().map(|role| Arc::from(&**role)).collect());
+        let (name, roles) = (Arc::from(&**name), roles.iter().map(|role| Arc::from(&**role)).collect_set());
         write_user(state, User { name, password: password.clone(), since: 0, roles, grants: Arc::default() });
     }
     (state.auth.enabled, state.auth.revision) = (enabled, revision);

@@ -105,6 +105,7 @@ impl TikvCluster {
 }
 
 impl Service for TikvCluster {
+    #[inline] // only `kontiki ranges copy` uses this large future, so let that command's crate compile it
     fn call(&self, _: Option<StoreId>, request: Request) -> BoxFuture<'_, Result<Response, Error>> {
         Box::pin(self.serve(request))
     }

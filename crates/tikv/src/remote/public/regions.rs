@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use kontiki_code_size::ColdSort;
 use kontiki_shards::{Descriptor, Epoch, Error, RangeId, RangeInfo, Span, StoreId, Target};
 use kontiki_sync::MutexGuard;
 use kontiki_tikv_api::errorpb;
@@ -47,7 +48,7 @@ pub fn descriptor(region: &Region) -> Descriptor {
     let learner = i32::from(PeerRole::Learner);
     let mut voters: Vec<StoreId> =
         region.peers.iter().filter(|peer| peer.role != learner).map(|peer| StoreId(peer.store_id)).collect();
-    voters.sort_unstable();
+    voters.cold_sort();
     let span = Span::new(region.start_key.clone(), region.end_key.clone());
     Descriptor { id: RangeId(region.id), span, epoch: epoch(region), voters, ..Descriptor::default() }
 }

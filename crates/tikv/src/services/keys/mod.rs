@@ -8,5 +8,5 @@ mod reads;
 pub(super) mod whole;
 mod writes;
 
-pub(super) use range_call::at_range;
+pub(super) use range_call::{at_range, range_call};
 pub(crate) use whole::health_feedback;

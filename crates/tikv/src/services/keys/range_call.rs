@@ -39,12 +39,44 @@ pub(crate) trait Fallible: Message + Default {
     fn of_text(text: String) -> Self;
 }
 
-/// Serves a request for one region.
-pub(crate) async fn at_range<R: RangeCall>(server: &Session<'_>, bytes: Bytes) -> Result<Outcome, Status> {
-    let mut request: R = decode(bytes.clone())?;
+/// A decoded [`RangeCall`] of any type, so that [`at_range`] is compiled once instead of once per method.
+pub(crate) trait AnyRangeCall: Addressed + Send {
+    fn take_operation(&mut self, context: &Context) -> Result<Operation, Error>;
+
+    fn conclude(&self, result: Result<Response, Error>, range: RangeId) -> Result<Outcome, Status>;
+}
+
+impl<R: RangeCall> AnyRangeCall for R {
+    fn take_operation(&mut self, context: &Context) -> Result<Operation, Error> {
+        self.operation(context)
+    }
+
+    fn conclude(&self, result: Result<Response, Error>, range: RangeId) -> Result<Outcome, Status> {
+        let result = result.and_then(|response| self.respond(response).ok_or_else(mismatch));
+        let failed = result.is_err();
+        let response = match result.map_err(|error| convert::failure(error, range)) {
+            Ok(response) => response,
+            Err(Failure::Region(error)) => R::Response::of_region(*error),
+            Err(Failure::Final(text)) => R::Response::of_text(text),
+            Err(Failure::Undetermined(text)) => return Err(Status::unknown(text)),
+        };
+        Ok(Outcome { frame: Frame::of(&response), failed })
+    }
+}
+
+pub(crate) fn range_call<R: RangeCall + 'static>(bytes: Bytes) -> Result<Box<dyn AnyRangeCall>, Status> {
+    Ok(Box::new(decode::<R>(bytes)?))
+}
+
+/// Serves a request for one region. `bytes` is its encoding, which may contain extensions.
+pub(crate) async fn at_range(
+    server: &Session<'_>,
+    mut request: Box<dyn AnyRangeCall>,
+    bytes: Bytes,
+) -> Result<Outcome, Status> {
     let context = request.take_context().unwrap_or_default();
     let result = async {
-        let (target, mut operation) = (target(server, &context)?, request.operation(&context)?);
+        let (target, mut operation) = (target(server, &context)?, request.take_operation(&context)?);
         if let Operation::Split(bounds) = &operation {
             check_bounds(server, bounds)?;
         }
@@ -55,15 +87,8 @@ pub(crate) async fn at_range<R: RangeCall>(server: &Session<'_>, bytes: Bytes) -
         }
         server.call(Request::Range(target, operation)).await?
     };
-    let result = result.await.and_then(|response| request.respond(response).ok_or_else(mismatch));
-    let failed = result.is_err();
-    let response = match result.map_err(|error| convert::failure(error, RangeId(context.region_id))) {
-        Ok(response) => response,
-        Err(Failure::Region(error)) => R::Response::of_region(*error),
-        Err(Failure::Final(text)) => R::Response::of_text(text),
-        Err(Failure::Undetermined(text)) => return Err(Status::unknown(text)),
-    };
-    Ok(Outcome { frame: Frame::of(&response), failed })
+    let result = result.await;
+    request.conclude(result, RangeId(context.region_id))
 }
 
 fn target(server: &Session<'_>, context: &Context) -> Result<Target, Error> {

@@ -6,6 +6,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
+use kontiki_code_size::ColdSort;
 use kontiki_shards::{Error, Operation, Request, Response, Span};
 use kontiki_tikv_api::kvrpcpb::{self as pb, ApiVersion, Context};
 use kontiki_txn::{Timestamp, key};
@@ -48,7 +49,7 @@ impl RangeCall for pb::SplitRegionRequest {
         if keys.iter().any(Bytes::is_empty) {
             return Err(Error::Invalid("a region cannot be split at an empty key".into()));
         }
-        keys.sort();
+        keys.cold_sort();
         keys.dedup();
         if !self.is_raw_kv || context.api_version() == ApiVersion::V2 {
             keys = keys.iter().map(|key| key::encode(key).into()).collect();

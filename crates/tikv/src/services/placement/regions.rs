@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use kontiki_code_size::ColdSort;
 use kontiki_shards::{Descriptor, Operation, Placement, Plan, RangeId, RangeInfo, Response, Span};
 use kontiki_tikv_api::pdpb::{self, ErrorType, OperatorStatus, ResponseHeader};
 use tokio::time::{Instant, sleep};
@@ -172,7 +173,7 @@ pub(crate) async fn split(
     check_items(keys.len())?;
     server.check(&Operation::Split(keys.clone()))?;
     check_bounds(server, &keys).map_err(status)?;
-    keys.sort();
+    keys.cold_sort();
     keys.dedup();
     let (mut rest, mut regions_id) = (&keys[..], Vec::new());
     while let Some(key) = rest.first() {
