@@ -34,6 +34,8 @@ use crate::machine::StateMachine;
 use crate::outbox::Outbox;
 use crate::runtime::timings::Timings;
 
+#[cfg(all(test, kontiki_shuttle))]
+mod interleavings;
 #[cfg(test)]
 mod tests;
 
@@ -127,8 +129,8 @@ struct State<S: StateMachine> {
     installed: bool,
     /// True while a thread runs the engine. It will also handle new events.
     turning: bool,
-    /// True while the engine's thread sleeps. Only then does waking it need a system call.
-    asleep: bool,
+    /// Set while the engine's thread sleeps and nobody has woken it. Only then does waking it need a system call.
+    asleep_until: Option<Duration>,
     /// True while the engine's thread waits for another thread to finish its turns.
     overdue: bool,
     remaining: Remaining,
@@ -141,7 +143,7 @@ impl<S: StateMachine> Default for Inbox<S> {
             events: Vec::new(),
             installed: false,
             turning: false,
-            asleep: false,
+            asleep_until: None,
             overdue: false,
             remaining: Remaining { more: false, is_busy: false, next_tick: Duration::ZERO },
             closed: false,
@@ -295,13 +297,13 @@ impl<S: StateMachine> Inbox<S> {
                 // tasks that are ready add theirs. Under load a turn then handles more events; without load this costs
                 // nothing.
                 drop(state);
-                std::thread::yield_now();
+                kontiki_sync::thread::yield_now();
                 state = self.lock();
                 continue;
             }
-            state.asleep = true;
+            state.asleep_until = Some(state.remaining.next_tick);
             state = self.wake.wait_timeout(state, timeout).0;
-            state.asleep = false;
+            state.asleep_until = None;
             woken = true;
         }
         None
@@ -309,7 +311,7 @@ impl<S: StateMachine> Inbox<S> {
 
     /// Leaves the events to the thread that runs the engine, and wakes the engine's own thread if there is none.
     fn leave(&self, mut state: MutexGuard<'_, State<S>>) {
-        let wake = !state.turning && std::mem::take(&mut state.asleep);
+        let wake = !state.turning && state.asleep_until.take().is_some();
         drop(state);
         if wake {
             self.wake.notify_one();
@@ -366,7 +368,9 @@ impl<S: StateMachine> Inbox<S> {
     /// Gives back the right to run the engine. The engine's own thread continues if work is left.
     fn give_back(&self, mut state: MutexGuard<'_, State<S>>) {
         state.turning = false;
-        let wake = std::mem::take(&mut state.overdue) || (state.has_work() && std::mem::take(&mut state.asleep));
+        // A turn that wakes a quiesced group moves the next tick forward, and the engine's thread would sleep through it.
+        let due = if state.has_work() { Duration::ZERO } else { state.remaining.next_tick };
+        let wake = std::mem::take(&mut state.overdue) || state.asleep_until.take_if(|until| due < *until).is_some();
         drop(state);
         if wake {
             self.wake.notify_one();

@@ -32,7 +32,7 @@ type Hook = Box<dyn FnMut(usize) + Send>;
 
 /// What the engine of a test reports, and the clock that it uses.
 #[derive(Default)]
-struct Watch {
+pub(super) struct Watch {
     time: Mutex<Duration>,
     /// The thread of each turn.
     turns: Mutex<Vec<ThreadId>>,
@@ -71,7 +71,7 @@ impl Clock for Watch {
     }
 }
 
-struct Machine(Arc<Watch>);
+pub(super) struct Machine(Arc<Watch>);
 
 impl Drop for Machine {
     fn drop(&mut self) {
@@ -185,7 +185,7 @@ impl StateMachine for Machine {
 }
 
 /// Writes the log within the turn, and adds the result to the inbox.
-struct Inline(Arc<Inbox<Machine>>);
+pub(super) struct Inline(pub Arc<Inbox<Machine>>);
 
 impl Outbox<Machine> for Inline {
     fn write(&mut self, job: WriteJob) {
@@ -236,7 +236,7 @@ fn rig(tick: Duration) -> Rig {
     Rig { inbox, watch, timings, failed }
 }
 
-fn event() -> Event<Machine> {
+pub(super) fn event() -> Event<Machine> {
     Event::Read(GROUP)
 }
 
@@ -277,7 +277,7 @@ impl Rig {
     }
 
     fn rests(&self) {
-        until("the engine's thread sleeps", || self.inbox.lock().asleep);
+        until("the engine's thread sleeps", || self.inbox.lock().asleep_until.is_some());
     }
 }
 
@@ -307,7 +307,7 @@ fn an_event_is_handled_by_the_thread_that_delivers_it_if_that_wants_to() {
 }
 
 #[test]
-fn events_that_arrive_during_a_turn_are_left_to_the_thread_that_runs_it() {
+pub(super) fn events_that_arrive_during_a_turn_are_left_to_the_thread_that_runs_it() {
     let rig = rig(HOUR);
     let inbox = rig.inbox.clone();
     rig.during(move |turn| {
