@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
-use kontiki_sync::{Condvar, Mutex, MutexGuard};
+use kontiki_sync::{Condvar, Mutex, MutexGuard, thread};
 use tokio::runtime::Handle;
 
 /// Time between two looks at the queue.
@@ -127,7 +127,7 @@ impl Threads {
             self.0.wake.notify_one();
         } else if state.threads < self.0.threads_max {
             let threads = self.clone();
-            match std::thread::Builder::new()
+            match thread::Builder::new()
                 .name("kontiki-apply".to_owned())
                 .stack_size(STACK_BYTES)
                 .spawn(move || threads.work())
@@ -142,6 +142,7 @@ impl Threads {
 
     fn work(&self) {
         IS_WORKER.set(true);
+        #[cfg(not(kontiki_shuttle))] // its threads share one real thread, on which these guards would have to nest
         let _runtime = self.0.runtime.enter();
         let mut state = self.0.state.lock();
         state.summoned = false;
@@ -192,7 +193,7 @@ impl Threads {
         let (taken, waiting) = (state.taken, state.jobs.len() as u64);
         state.watched = true;
         drop(state);
-        std::thread::sleep(LOOK);
+        thread::sleep(LOOK);
         let mut state = self.0.state.lock();
         state.watched = false;
         let is_late = state.taken < taken + waiting;
@@ -288,5 +289,40 @@ mod tests {
         threads.stop();
         threads.run(Box::new(move || drop(done)));
         assert_eq!(finished.recv().unwrap_err(), mpsc::RecvError, "a job after the stop is dropped");
+    }
+}
+
+#[cfg(all(test, kontiki_shuttle))]
+mod interleavings {
+    use super::*;
+
+    /// Each job waits for all others of its round, so a job that no thread takes is a deadlock.
+    #[tokio::test]
+    async fn direct_and_deferred_jobs_start_while_others_are_blocked() {
+        kontiki_sync::explore(2_000, || {
+            let threads = Threads::new(Handle::current(), 3);
+            for hurries in [false, true, false] {
+                let started = Arc::new((Mutex::new(0), Condvar::new()));
+                let job = || -> Job {
+                    let started = Arc::clone(&started);
+                    Box::new(move || {
+                        *started.0.lock() += 1;
+                        started.1.notify_all();
+                        drop(started.1.wait_while(started.0.lock(), |started| *started < 3));
+                    })
+                };
+                threads.run(job());
+                threads.defer(job());
+                threads.defer(job());
+                if hurries {
+                    threads.hurry();
+                }
+                threads.end_turn();
+                drop(started.1.wait_while(started.0.lock(), |started| *started < 3));
+            }
+            threads.stop();
+            threads.join();
+            assert_eq!(threads.0.state.lock().running, 0);
+        });
     }
 }

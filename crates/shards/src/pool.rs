@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
-use std::thread::JoinHandle;
 
+use kontiki_sync::thread::{self, JoinHandle};
 use kontiki_sync::{Condvar, Mutex};
 use tokio::sync::{Semaphore, oneshot};
 
@@ -72,7 +72,7 @@ impl Pool {
     fn spawn(&self) -> io::Result<JoinHandle<()>> {
         let shared = Arc::clone(&self.shared);
         let prepare = self.prepare;
-        std::thread::Builder::new().name(self.name.to_owned()).spawn(move || {
+        thread::Builder::new().name(self.name.to_owned()).spawn(move || {
             prepare();
             while let Some(job) = shared.next_job() {
                 job();
@@ -176,5 +176,44 @@ mod tests {
         assert_eq!(futures_util::future::join_all(jobs).await, [Some(()); 4]);
         pools.stop();
         assert_eq!(pools.compaction.run(|| ()).await, None);
+    }
+}
+
+#[cfg(all(test, kontiki_shuttle))]
+mod interleavings {
+    use super::*;
+
+    #[test]
+    fn blocked_jobs_do_not_delay_others_below_the_thread_limit() {
+        kontiki_sync::explore(2_000, || {
+            let pool = Pool::start("test", 3, || ()).unwrap();
+            for _ in 0..2 {
+                let started = Arc::new((Mutex::new(0), Condvar::new()));
+                for started in std::iter::repeat_n(Arc::clone(&started), 3) {
+                    pool.submit(Box::new(move || {
+                        *started.0.lock() += 1;
+                        started.1.notify_all();
+                        drop(started.1.wait_while(started.0.lock(), |started| *started < 3));
+                    }));
+                }
+                drop(started.1.wait_while(started.0.lock(), |started| *started < 3));
+            }
+        });
+    }
+
+    #[test]
+    fn no_job_runs_after_a_stop() {
+        kontiki_sync::explore(2_000, || {
+            let pool = Pool::start("test", 2, || ()).unwrap();
+            let has_stopped = Arc::new(Mutex::new(false));
+            thread::scope(|scope| {
+                for has_stopped in std::iter::repeat_n(Arc::clone(&has_stopped), 3) {
+                    scope.spawn(|| pool.submit(Box::new(move || assert!(!*has_stopped.lock()))));
+                }
+                pool.stop();
+                *has_stopped.lock() = true;
+            });
+            assert_eq!(Arc::strong_count(&has_stopped), 1, "every job has run or was dropped");
+        });
     }
 }

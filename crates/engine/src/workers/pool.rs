@@ -5,8 +5,8 @@
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
-use std::thread::JoinHandle;
 
+use kontiki_sync::thread::{self, JoinHandle};
 use kontiki_sync::{Condvar, Mutex, MutexGuard};
 
 use crate::workers::Job;
@@ -67,7 +67,7 @@ impl Pool {
     fn grow_to(&mut self, count: usize) {
         while self.threads.len() < count && !self.is_capped {
             let shared = Arc::clone(&self.shared);
-            match std::thread::Builder::new().name("kontiki-worker".to_owned()).spawn(move || shared.work()) {
+            match thread::Builder::new().name("kontiki-worker".to_owned()).spawn(move || shared.work()) {
                 Ok(thread) => self.threads.push(thread),
                 Err(error) => {
                     tracing::warn!(%error, "cannot start another Raft worker thread; continuing with fewer");
@@ -142,5 +142,31 @@ mod tests {
         let jobs: Vec<Job> = vec![Box::new(|| panic!("on a worker")), Box::new(|| ())];
         let panic = catch_unwind(AssertUnwindSafe(|| Pool::default().run(jobs))).unwrap_err();
         assert_eq!(panic.downcast_ref(), Some(&"on a worker"));
+    }
+}
+
+#[cfg(all(test, kontiki_shuttle))]
+mod interleavings {
+    use super::*;
+
+    /// Each job waits for all others, so a thread that is not woken is a deadlock.
+    #[test]
+    fn all_jobs_of_consecutive_turns_run_concurrently_and_finish_in_their_turn() {
+        kontiki_sync::explore(2_000, || {
+            let mut pool = Pool::default();
+            for count in [5, 2, 5] {
+                let started = Arc::new((Mutex::new(0), Condvar::new()));
+                let job = |_| -> Job {
+                    let started = Arc::clone(&started);
+                    Box::new(move || {
+                        *started.0.lock() += 1;
+                        started.1.notify_all();
+                        drop(started.1.wait_while(started.0.lock(), |started| *started < count));
+                    })
+                };
+                pool.run((0..count).map(job).collect());
+                assert_eq!(Arc::strong_count(&started), 1);
+            }
+        });
     }
 }

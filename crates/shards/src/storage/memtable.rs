@@ -4,10 +4,10 @@
 //! leaves is locked exclusively only to split one.
 
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use bytes::Bytes;
 use kontiki_sync::RwLock;
+use kontiki_sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use crate::storage::readers::{Readers, Sequence};
 use crate::storage::sorted::SortedMap;
@@ -184,8 +184,11 @@ impl Memtable {
         // The size of a frozen table is not kept up to date.
         let books = Bookkeeping { readers, bytes: &AtomicU64::new(0) };
         for leaf in &later.0.read().leaves {
-            for (key, versions) in leaf.read().rows.range(&[], None) {
-                self.change(key.clone(), books, |leaf, key| leaf.set(key, versions.newest.clone(), books));
+            // The rows are copied, because a list of leaves is never locked after a leaf.
+            let newest = |(key, versions): &(Bytes, Versions)| (key.clone(), versions.newest.clone());
+            let rows: Vec<_> = leaf.read().rows.range(&[], None).map(newest).collect();
+            for (key, version) in rows {
+                self.change(key, books, |leaf, key| leaf.set(key, version, books));
             }
         }
     }

@@ -11,6 +11,8 @@
 
 mod conversion;
 mod flush;
+#[cfg(all(test, kontiki_shuttle))]
+mod interleavings;
 mod layout;
 mod maintenance;
 mod memtable;
@@ -26,11 +28,11 @@ mod view;
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed, Ordering::SeqCst};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use kontiki_lsm::{Error, Flush, Options, Tree, Version};
+use kontiki_sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed, Ordering::SeqCst};
 use kontiki_sync::{Mutex, RwLock, RwLockReadGuard};
 use kontiki_txn::Fault;
 use kontiki_world::{Disk, DiskSpace, OpenMode};

@@ -2,9 +2,9 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 
 use kontiki_sync::Mutex;
+use kontiki_sync::atomic::{AtomicU64, Ordering::SeqCst};
 
 /// Numbers the changes.
 pub type Sequence = u64;

@@ -7,7 +7,7 @@ use kontiki_world::{FaultyDisk, Random, SimDisk};
 use super::*;
 use crate::api::{Column, Span};
 
-fn open(disk: &SimDisk) -> Storage {
+pub(super) fn open(disk: &SimDisk) -> Storage {
     disk.create_dir_all(Path::new("/store")).unwrap();
     disk.sync_dir(Path::new("/")).unwrap();
     open_on(disk.clone()).unwrap()
@@ -19,7 +19,7 @@ fn open_on(disk: impl Disk + 'static) -> Result<Storage, Unusable> {
         .map(|(storage, _)| storage)
 }
 
-fn compact(storage: &Storage) {
+pub(super) fn compact(storage: &Storage) {
     let conditions = Conditions { is_idle: true, is_log_full: false, may_compact: true };
     while let Some(compaction) = storage.maintain(conditions).unwrap() {
         let Some(compaction) = storage.merge(compaction).unwrap() else { return };
