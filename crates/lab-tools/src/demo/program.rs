@@ -27,6 +27,15 @@ pub fn command() -> String {
     start.command()
 }
 
+/// A line that tells the user of a debug build how to get the optimized one. It is empty in other builds.
+pub fn build_notice() -> &'static str {
+    if cfg!(debug_assertions) {
+        "This is a debug build. For full speed, use `cargo run --release -- demo`.\n"
+    } else {
+        ""
+    }
+}
+
 impl Start<'_> {
     fn command(&self) -> String {
         self.by_cargo().or_else(|| self.by_name()).unwrap_or_else(|| quoted(&self.by_path().to_string_lossy()))

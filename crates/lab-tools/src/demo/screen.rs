@@ -101,10 +101,12 @@ impl Screen {
         };
         text.push_str(&steps.text());
         text.extend(last_tenant.map(|last| tenants(cluster, last)));
+        text.push('\n');
+        text.push_str(program::build_notice());
         if self.reads_commands {
-            text.push_str("\nType a command here, or help for a list. Ctrl-C ends the demo.\n");
+            text.push_str("Type a command here, or help for a list. Ctrl-C ends the demo.\n");
         } else {
-            text.push_str("\nCtrl-C ends the demo.\n");
+            text.push_str("Ctrl-C ends the demo.\n");
         }
         self.print(&text);
     }

@@ -124,7 +124,7 @@ impl Sharded<'_> {
             );
         }
         let typing = if reads_commands { "Type a command here, or help for a list. " } else { "" };
-        format!("{text}\n{typing}Ctrl-C ends the demo.")
+        format!("{text}\n{}{typing}Ctrl-C ends the demo.", program::build_notice())
     }
 }
 
