@@ -93,7 +93,7 @@ fn settings_are_checked_without_a_start() {
 fn a_check_rejects_a_number_of_cores_that_a_start_would_reject() {
     let directory = tempfile::tempdir().unwrap();
     for command in ["server", "store"] {
-        let mut check = std::process::Command::new(env!("CARGO_BIN_EXE_kontiki"));
+        let mut check = std::process::Command::new(crate::support::program());
         check.current_dir(directory.path()).args([command, "--check-config", "--data-dir", "data"]);
         let out = check.env("KONTIKI_CORES", "many").output().unwrap();
         assert!(!out.status.success() && String::from_utf8_lossy(&out.stderr).contains("KONTIKI_CORES"), "{out:?}");
@@ -105,7 +105,7 @@ fn a_check_rejects_a_number_of_cores_that_a_start_would_reject() {
 fn the_program_answers_to_the_names_of_etcds_programs() {
     let directory = tempfile::tempdir().unwrap();
     let etcdctl = directory.path().join("etcdctl");
-    std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_kontiki"), &etcdctl).unwrap();
+    std::os::unix::fs::symlink(crate::support::program(), &etcdctl).unwrap();
     let out = std::process::Command::new(&etcdctl).arg("version").output().unwrap();
     assert!(String::from_utf8_lossy(&out.stdout).starts_with("etcdctl version: "), "{out:?}");
     let (status, out, _) = run(directory.path(), &["/usr/local/bin/etcd", "--version"]);

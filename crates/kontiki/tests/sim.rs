@@ -14,7 +14,7 @@ struct Said {
 }
 
 fn sim(arguments: &[&str]) -> Said {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_kontiki"));
+    let mut command = Command::new(crate::support::program());
     let output = command.arg("sim").args(arguments).stdin(Stdio::null()).output().unwrap();
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).unwrap();
     Said { code: output.status.code(), out: text(output.stdout), error: text(output.stderr) }

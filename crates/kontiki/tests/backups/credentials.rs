@@ -64,7 +64,7 @@ fn answer(mut stream: TcpStream, requests: &Mutex<Vec<String>>) -> Option<()> {
 /// The program with these variables, and none of this machine.
 pub(super) fn with_variables(variables: &[(&str, &str)]) -> Command {
     let mut command = kontiki();
-    command.env_clear().envs(variables.iter().copied()).stdin(Stdio::null());
+    command.env_clear().envs(crate::support::tuning()).envs(variables.iter().copied()).stdin(Stdio::null());
     command
 }
 

@@ -16,7 +16,12 @@ const PLACE: &str = "s3://bucket/a prefix";
 /// The program with the test's keys, and none of this machine.
 fn with_keys() -> Command {
     let mut command = kontiki();
-    command.env_clear().env("AWS_ACCESS_KEY_ID", KEY).env("AWS_SECRET_ACCESS_KEY", SECRET).stdin(Stdio::null());
+    command
+        .env_clear()
+        .envs(crate::support::tuning())
+        .env("AWS_ACCESS_KEY_ID", KEY)
+        .env("AWS_SECRET_ACCESS_KEY", SECRET)
+        .stdin(Stdio::null());
     command
 }
 

@@ -91,7 +91,7 @@ async fn paste(line: &str) -> String {
     let mut shell = std::process::Command::new("sh");
     shell.env_clear().envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
     shell
-        .env("PROGRAM", env!("CARGO_BIN_EXE_kontiki"))
+        .env("PROGRAM", crate::support::program())
         .env("ETCDCTL_COMMAND_TIMEOUT", "50s")
         .env("ETCDCTL_DIAL_TIMEOUT", "50s");
     let (code, out, err) = finished(shell.arg("-c").arg(format!("kontiki() {{ \"$PROGRAM\" \"$@\"; }}; {line}"))).await;

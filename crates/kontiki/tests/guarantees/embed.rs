@@ -69,6 +69,7 @@ fn command(cluster: &Cluster, at: usize, mode: &str) -> Command {
         "mode": if is_founder(&at) { mode } else { "join" },
     });
     let mut command = member.release("member").unwrap_or_else(|| Command::new(std::env::current_exe().unwrap()));
+    command.envs(crate::support::tuning());
     command.args(["--exact", "guarantees::program::main", "--ignored", "--nocapture"]);
     command.env(SETTINGS, settings.to_string());
     command

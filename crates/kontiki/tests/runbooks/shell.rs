@@ -43,7 +43,7 @@ impl Shell {
         let (home, programs) = (directory.join("home"), directory.join("bin"));
         std::fs::create_dir(&home).unwrap();
         std::fs::create_dir(&programs).unwrap();
-        symlink(env!("CARGO_BIN_EXE_kontiki"), programs.join("kontiki")).unwrap();
+        symlink(crate::support::program(), programs.join("kontiki")).unwrap();
         let path = std::env::var_os("PATH").unwrap();
         for name in PROGRAMS {
             if let Some(found) = std::env::split_paths(&path).map(|place| place.join(name)).find(|file| file.exists()) {
@@ -59,7 +59,11 @@ impl Shell {
         let output = NamedTempFile::new_in(&self.home).unwrap();
         let mut command = Command::new(self.programs.join("bash"));
         command.args(["-e", "-o", "pipefail", "-c", script]).current_dir(&self.home).process_group(0);
-        command.env_clear().env("PATH", &self.programs).envs(self.variables.iter().cloned());
+        command
+            .env_clear()
+            .envs(crate::support::tuning())
+            .env("PATH", &self.programs)
+            .envs(self.variables.iter().cloned());
         Running { script: script.to_owned(), process: Process::with_log(&mut command, output.path()), output }
     }
 

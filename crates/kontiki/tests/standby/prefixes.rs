@@ -42,7 +42,7 @@ async fn a_prefix_is_taken_over_while_the_other_customers_keep_writing() {
     assert_contains(&fails(&replication.command("import --prefix=/a/")), "which fences the source");
     // A permission that is granted behind the fence would leave the customer two writable stores.
     let grant = source.command("ctl role grant-permission a readwrite /a/sub/ --prefix").join(" ");
-    let switch = format!("--switch='{}' {grant}", env!("CARGO_BIN_EXE_kontiki"));
+    let switch = format!("--switch='{}' {grant}", crate::support::program());
     assert_contains(&fails(&[replication.command("standby promote"), vec![switch]].concat()), "were changed");
 
     replication.promote("");

@@ -304,9 +304,29 @@ impl Cluster {
     }
 }
 
+/// The path of the binary under test. The merge gate selects the release build with `KONTIKI_TEST_BINARY`.
+pub fn program() -> &'static str {
+    static PATH: OnceLock<String> = OnceLock::new();
+    PATH.get_or_init(|| match std::env::var("KONTIKI_TEST_BINARY") {
+        Ok(path) if Path::new(&path).is_absolute() && Path::new(&path).is_file() => path,
+        Err(std::env::VarError::NotPresent) => env!("CARGO_BIN_EXE_kontiki").to_owned(),
+        other => panic!("KONTIKI_TEST_BINARY must be the absolute path of a binary, but is {other:?}"),
+    })
+}
+
+/// The variables that every process gets, even if its environment is otherwise empty. Whatever machine runs the tests, a
+/// process has the threads of an 8-core server, unless `KONTIKI_CORES` is set.
+pub fn tuning() -> Vec<(String, String)> {
+    let cores = std::env::var("KONTIKI_CORES").unwrap_or_else(|_| "8".to_owned());
+    let inherited = ["KONTIKI_TEST_THRESHOLDS", "KONTIKI_TEST_LOCK_REPORT"];
+    let inherited = inherited.into_iter().filter_map(|name| Some((name.to_owned(), std::env::var(name).ok()?)));
+    inherited.chain([("KONTIKI_CORES".to_owned(), cores)]).collect()
+}
+
 /// The program under test, without settings from the environment.
 pub fn kontiki() -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_kontiki"));
+    let mut command = Command::new(program());
+    command.envs(tuning());
     for (key, _) in std::env::vars_os() {
         if key.to_string_lossy().starts_with("ETCD") || key == "NOTIFY_SOCKET" {
             command.env_remove(key);

@@ -135,7 +135,7 @@ async fn wrong_directories_are_refused_and_a_failed_recovery_can_be_repeated() {
     for (trap, reason) in [("trap '' XFSZ", "the disk is full"), (":", "")] {
         let script = format!("{trap}; ulimit -c 0 -f 8192; exec \"$0\" {line}");
         let mut command = Command::new("bash");
-        let output = command.args(["-c", &script, env!("CARGO_BIN_EXE_kontiki")]).current_dir(&place).output().unwrap();
+        let output = command.args(["-c", &script, crate::support::program()]).current_dir(&place).output().unwrap();
         assert!(!output.status.success() && String::from_utf8_lossy(&output.stderr).contains(reason), "{output:?}");
         site.cluster.spawn(0);
         assert!(!site.cluster.ended(0).await.success());

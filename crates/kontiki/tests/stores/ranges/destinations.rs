@@ -218,7 +218,10 @@ async fn a_corrupt_file_is_not_used_again_and_an_unreadable_backup_stops_no_remo
 async fn a_store_saves_to_s3_on_its_schedule_and_says_when_it_cannot() {
     let (mock, mut store) = (Mock::start(), super::super::cluster::Store::new());
     let mut command = crate::support::kontiki();
-    command.env_clear().envs([("AWS_ACCESS_KEY_ID", "key"), ("AWS_SECRET_ACCESS_KEY", "secret")]);
+    command
+        .env_clear()
+        .envs(crate::support::tuning())
+        .envs([("AWS_ACCESS_KEY_ID", "key"), ("AWS_SECRET_ACCESS_KEY", "secret")]);
     let flags = [
         "--backup-to=s3://bucket/prefix",
         "--backup-interval=1s",
