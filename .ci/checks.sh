@@ -163,8 +163,8 @@ check_runbooks() {
 
 # The tasks that the workspace's own build leaves out, because they have many dependencies.
 check_tasks() {
-    cargo clippy --locked --quiet --package xtask --features faults,mutants --all-targets -- -D warnings
-    cargo test --locked --quiet --package xtask --features faults,mutants
+    cargo clippy --locked --quiet --package xtask --features faults --all-targets -- -D warnings
+    cargo test --locked --quiet --package xtask --features faults
 }
 
 check_post_quantum() { passes cargo test --locked --quiet --package kontiki-tls --features post-quantum; }

@@ -1,7 +1,7 @@
 //! The project's tasks, run as `cargo xtask <task>`. Nothing here is part of the product.
 
 use std::path::{Path, PathBuf};
-use std::process::ExitCode;
+use std::process::{Command, ExitCode};
 
 #[cfg(feature = "codegen")]
 mod codegen;
@@ -10,8 +10,6 @@ mod excerpts;
 #[cfg(all(target_os = "linux", feature = "faults"))]
 mod faults;
 mod modules;
-#[cfg(all(unix, feature = "mutants"))]
-mod mutants;
 
 const USAGE: &str = "usage: cargo xtask <task>
 
@@ -23,10 +21,14 @@ tasks:
   evidence            check that crates/raft/tests/raft-bugs.md and crates/raft/tests/raft-rules.md point at what exists
   excerpts [--check]  copy the lines of the Raft core that the playground shows; --check only compares
   modules [--check]   build the playground's WebAssembly modules; --check only compares
-  mutants [flags]     change the source in small ways and list the changes that no test notices (docs/internals/testing.md)
+  mutants CRATE... [flags]
+                      run cargo-mutants, which lists the changes that no test notices (docs/internals/testing.md)
   reference [--check] write docs/reference and docs/internals/planted-bugs.md from the code; --check only compares
   faults [flags]      break the disks under real members and report what was lost (docs/internals/disk-faults.md); needs root
 ";
+
+/// The crates that `mutants` covers by default.
+const WRITE_PATH: [&str; 7] = ["raft", "log", "engine", "kv", "checksummed-file", "store", "transport"];
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
@@ -83,21 +85,30 @@ fn codegen(check: bool) -> Result<(), String> {
     ))
 }
 
-#[cfg(all(unix, feature = "mutants"))]
-fn mutants(flags: &[&str]) -> Result<(), String> {
-    mutants::run(&workspace(), flags)
+/// Runs cargo-mutants on the crates whose directories are named first, and passes it the remaining arguments.
+fn mutants(arguments: &[&str]) -> Result<(), String> {
+    let (crates, flags) = arguments.split_at(arguments.iter().take_while(|word| !word.starts_with('-')).count());
+    let crates = if crates.is_empty() { &WRITE_PATH } else { crates };
+    let packages = crates.iter().map(|name| format!("--package=kontiki-{name}"));
+    let status = cargo().arg("mutants").args(packages).args(flags).status();
+    match status.map_err(|error| format!("cannot run cargo: {error}"))? {
+        status if status.success() => Ok(()),
+        status => Err(format!(
+            "cargo-mutants failed ({status}); if it is missing, run `cargo install --locked cargo-mutants`"
+        )),
+    }
 }
 
-#[cfg(not(all(unix, feature = "mutants")))]
-fn mutants(_: &[&str]) -> Result<(), String> {
-    Err("the task `mutants` is left out of plain builds; run it as `cargo xtask mutants`".to_owned())
+fn cargo() -> Command {
+    let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    cargo.current_dir(workspace());
+    cargo
 }
 
 /// Generates pages of the manual. Only the binary knows all tables, so the tests in its module named `task` do the
 /// work: they compare the pages with the code, or write the pages if `KONTIKI_WRITE_TASK` is set.
 fn generate_pages(task: &str, check: bool) -> Result<(), String> {
-    let mut cargo = std::process::Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    cargo.current_dir(workspace());
+    let mut cargo = cargo();
     cargo.args(["test", "--quiet", "--package", "kontiki", "--bin", "kontiki"]).arg(format!("{task}::"));
     let write = format!("KONTIKI_WRITE_{}", task.to_uppercase());
     if check {
