@@ -32,6 +32,7 @@ use crate::error::EngineError;
 use crate::event::Event;
 use crate::machine::StateMachine;
 use crate::outbox::Outbox;
+use crate::runtime::sender;
 use crate::runtime::timings::Timings;
 
 #[cfg(all(test, kontiki_shuttle))]
@@ -119,6 +120,7 @@ pub struct Inbox<S: StateMachine> {
     wake: Condvar,
     /// Locked by the thread that runs the engine. `None` before the engine starts and after it ends.
     driver: Mutex<Option<Driver<S>>>,
+    clock: OnceLock<Arc<dyn Clock>>,
     after_turn: OnceLock<Box<dyn Fn() + Send + Sync>>,
     pub(super) scrub: OnceLock<ScrubMonitor>,
 }
@@ -152,6 +154,7 @@ impl<S: StateMachine> Default for Inbox<S> {
             state: Mutex::new(state),
             wake: Condvar::new(),
             driver: Mutex::new(None),
+            clock: OnceLock::new(),
             after_turn: OnceLock::new(),
             scrub: OnceLock::new(),
         }
@@ -260,6 +263,7 @@ impl<S: StateMachine> Inbox<S> {
     /// Adds the engine. From now on it can be run.
     pub(crate) fn install(&self, driver: Driver<S>) {
         let next_tick = driver.engine.next_tick();
+        self.clock.get_or_init(|| Arc::clone(&driver.clock));
         *self.driver.lock() = Some(driver);
         let mut state = self.lock();
         state.remaining.next_tick = next_tick;
@@ -269,10 +273,9 @@ impl<S: StateMachine> Inbox<S> {
     /// The engine's own thread. It runs the engine whenever no other thread does, until the inbox is closed, and then
     /// drops the engine.
     pub(crate) fn run(&self) {
-        let clock = self.driver().as_ref().map(|driver| driver.clock.clone());
-        let Some(clock) = clock else { return };
+        let Some(clock) = self.clock.get() else { return };
         let _end = DriverGuard(self);
-        while let Some(events) = self.wait_for_turn(&*clock) {
+        while let Some(events) = self.wait_for_turn(&**clock) {
             self.run_turns(events, u32::MAX);
         }
     }
@@ -319,7 +322,7 @@ impl<S: StateMachine> Inbox<S> {
     }
 
     fn run_or_leave(&self, mut state: MutexGuard<'_, State<S>>) {
-        if state.remaining.is_busy {
+        if state.remaining.is_busy || sender::is_this_thread() {
             return self.leave(state);
         }
         match state.take_turn() {
@@ -334,7 +337,7 @@ impl<S: StateMachine> Inbox<S> {
     /// Runs turns until no work is left or the limit is reached. Then gives back the right to run the engine.
     fn run_turns(&self, mut events: Vec<Event<S>>, turns_max: u32) {
         let unfinished = TurnGuard(self);
-        let mut guard = self.driver();
+        let mut guard = self.driver.try_lock().expect("only one thread has the right to run the engine");
         let driver = guard.as_mut().expect("there is a driver while turns can be taken");
         for turn in 1.. {
             let turned = driver.turn(events);
@@ -401,10 +404,6 @@ impl<S: StateMachine> Inbox<S> {
     fn lock(&self) -> MutexGuard<'_, State<S>> {
         self.state.lock()
     }
-
-    fn driver(&self) -> MutexGuard<'_, Option<Driver<S>>> {
-        self.driver.lock()
-    }
 }
 
 /// Drops the engine when its own thread ends, also by a panic.
@@ -418,7 +417,7 @@ impl<S: StateMachine> Drop for DriverGuard<'_, S> {
             state = self.0.wake.wait(state);
         }
         drop(state);
-        let driver = self.0.driver().take();
+        let driver = self.0.driver.lock().take();
         drop(driver);
     }
 }

@@ -1,6 +1,7 @@
 //! Passes frames to the transport. With several workers, large batches are encoded and written on a separate thread,
 //! because that work would otherwise be a large serial part of the turn.
 
+use std::cell::Cell;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::sync::{Arc, mpsc};
@@ -16,6 +17,16 @@ const QUEUED_BATCHES_MAX: usize = 64;
 
 pub(super) type SendFrames = Box<dyn FnMut(NodeId, Vec<Frame>) + Send>;
 
+thread_local! {
+    static IS_SENDER: Cell<bool> = const { Cell::new(false) };
+}
+
+/// True on the sending thread of any engine. An in-memory transport delivers frames on that thread, which must not run the
+/// receiver's turn: the replies could make it wait for room in its own queue.
+pub(super) fn is_this_thread() -> bool {
+    IS_SENDER.get()
+}
+
 struct Shared {
     send: Mutex<SendFrames>,
     /// Batches that the thread has not finished.
@@ -24,7 +35,7 @@ struct Shared {
 
 impl Shared {
     fn send(&self, to: NodeId, frames: Vec<Frame>) {
-        self.send.lock()(to, frames);
+        self.send.try_lock().expect("a turn sends directly only while the thread has no batch")(to, frames);
     }
 }
 
@@ -34,6 +45,7 @@ pub(super) fn offload(send: SendFrames) -> (SendFrames, impl FnOnce() + Send) {
     let (queue, batches) = mpsc::sync_channel(QUEUED_BATCHES_MAX);
     let of_thread = Arc::clone(&shared);
     let body = move || {
+        IS_SENDER.set(true);
         for (to, frames) in batches {
             of_thread.send(to, frames);
             of_thread.queued.fetch_sub(1, Release);

@@ -491,3 +491,14 @@ fn a_panic_in_a_turn_ends_everything() {
     until("the engine's thread ends", || engine.is_finished());
     assert!(rig.watch.gone.load(SeqCst));
 }
+
+#[test]
+fn a_sending_thread_never_runs_a_turn() {
+    let rig = rig(HOUR);
+    let inbox = Arc::clone(&rig.inbox);
+    let (mut send, body) = sender::offload(Box::new(move |_, _| assert!(inbox.post_and_turn(event()))));
+    send(NodeId(1), vec![Frame::Forward { group: GROUP, payloads: Vec::new() }; 100]);
+    drop(send);
+    std::thread::spawn(body).join().unwrap();
+    assert_eq!((rig.turns(), rig.inbox.drain().len()), (0, 1));
+}
