@@ -67,7 +67,7 @@ impl Identity {
     #[track_caller]
     pub fn acquired_without_waiting(&self, content: &'static str) -> Held {
         if !IS_ENABLED {
-            return Held(None);
+            return Held::UNTRACKED;
         }
         let lock = *self.id.get_or_init(|| graph().register(self.created, content));
         let acquisition = Acquisition { lock, content, place: Location::caller() };
@@ -85,6 +85,8 @@ impl Drop for Identity {
 }
 
 impl Held {
+    pub const UNTRACKED: Held = Held(None);
+
     /// Checks that the thread may wait for this lock while it holds all its others, as it does after a condition variable.
     pub fn reacquire(&self) {
         if let Some(instance) = self.0 {

@@ -3,7 +3,7 @@
 use std::any::type_name;
 use std::fmt;
 use std::ops::{Deref, DerefMut};
-use std::sync::PoisonError;
+use std::sync::{PoisonError, TryLockError};
 
 use crate::backend::sync;
 use crate::order::{Held, Identity};
@@ -41,6 +41,14 @@ impl<T> RwLock<T> {
     pub fn read(&self) -> RwLockReadGuard<'_, T> {
         let held = self.identity.acquire(type_name::<T>());
         RwLockReadGuard { inner: self.inner.read().unwrap_or_else(PoisonError::into_inner), _held: held }
+    }
+
+    /// Shared access to a value that no thread writes while the guard exists. Such a guard neither waits nor makes others
+    /// wait, so it is exempt from the lock order and may be re-entered.
+    #[cfg_attr(debug_assertions, track_caller)]
+    pub fn read_without_writers(&self) -> RwLockReadGuard<'_, T> {
+        debug_assert!(!matches!(self.inner.try_read(), Err(TryLockError::WouldBlock)), "the lock has a writer");
+        RwLockReadGuard { inner: self.inner.read().unwrap_or_else(PoisonError::into_inner), _held: Held::UNTRACKED }
     }
 
     /// Waits for exclusive access.

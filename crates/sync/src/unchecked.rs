@@ -22,6 +22,8 @@ impl Identity {
 }
 
 impl Held {
+    pub const UNTRACKED: Held = Held;
+
     #[inline(always)]
     pub fn reacquire(&self) {}
 }

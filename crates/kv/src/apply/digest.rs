@@ -96,7 +96,7 @@ impl State {
         assert!(!self.is_stand_in, "the backlog has commands that a stand-in does not know of");
         let mut digest = Digest::of(self.view.base.mark().digest);
         for memtable in self.view.frozen.iter().chain([&self.view.active]) {
-            digest = memtable.read().digest_backlog.replay(digest, |digest, tombstone| {
+            digest = memtable.read_without_writers().digest_backlog.replay(digest, |digest, tombstone| {
                 let mut keys = DeletedKeys::new(&self.view, tombstone, false);
                 while let Some(deleted) = keys.next()? {
                     digest.deletion(&key::user_key(deleted.prefix), tombstone.revision(), deleted.previous);

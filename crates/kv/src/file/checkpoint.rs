@@ -106,7 +106,7 @@ impl Checkpoint {
             (mark.index, mark.term) = live.applied();
         }
         let file = self.base.file();
-        let frozen = self.frozen.read();
+        let frozen = self.frozen.read_without_writers();
         let in_log = InLog::find(&self.base, &frozen, &self.parts)?;
         let mut segments = SegmentChanges::default();
         let pace = Pace::new(&frozen, self.active, rest);

@@ -174,14 +174,15 @@ impl Staging {
 
     /// Makes the snapshot durable. False if it is not whole, or if the disk is full.
     pub fn finish(&self) -> Result<bool, Fault> {
+        // The snapshot will replace the log, from which ranges that were split off would be recovered. Installing it saves any
+        // later split. It locks the replica before the progress, so this must not lock them in the other order.
+        let last_split = self.replica.state().last_split;
         let mut progress = self.progress.lock();
         let Some(record) = progress.record.as_ref().filter(|_| progress.has_end && !progress.has_gap) else {
             return Ok(false);
         };
         let staged =
             Staged { range: self.replica.id, incarnation: self.replica.incarnation.0, record: record.encode() };
-        // The snapshot will replace the log, from which ranges that were split off would be recovered.
-        let last_split = self.replica.state().last_split;
         progress.is_whole = self.shared.storage.save(last_split)? && self.write(&mut progress, Some(&staged))?;
         Ok(progress.is_whole)
     }
