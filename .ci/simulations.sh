@@ -5,7 +5,7 @@
 # The seeds of the merge gate. They run in the tests' own build, which has all assertions and costs no further compilation.
 check_seeds() {
     local simulator=$target/debug/kontiki
-    cargo test --locked --quiet --package kontiki --no-run
+    cargo build --locked --quiet --profile test
     "$simulator" sim --seeds 0..20
     "$simulator" sim --seeds 20..40 --profile follow-ups
     "$simulator" sim --seeds 160..172 --profile shards
@@ -72,9 +72,9 @@ check_simulation_fresh_seeds() {
     simulate --seeds "$first..$((first + 60))"
 }
 
-# The part of kontiki-embed that needs the simulator. With the whole workspace selected, the crates below it are not rebuilt.
+# The part of kontiki-embed that needs the simulator. With the binary's package selected, the crates below it are not rebuilt.
 check_simulation_embed() {
-    local flags=(--locked --quiet --workspace --features kontiki-embed/simulator)
+    local flags=(--locked --quiet --profile test --package kontiki --package kontiki-embed --features kontiki-embed/simulator)
     passes cargo test "${flags[@]}" --lib simulator::
     cargo build "${flags[@]}" --example simulator
     "$target/debug/examples/simulator"

@@ -202,6 +202,19 @@ fn no_test_in_a_library_is_forgotten() {
     }
 }
 
+#[test]
+fn no_debug_assertion_is_in_a_crate_that_is_tested_without_them() {
+    let workspace: toml::Table = read(&root().join("Cargo.toml")).parse().unwrap();
+    let overrides = workspace["profile"]["dev"]["package"].as_table().unwrap();
+    let unchecked = overrides.iter().filter(|(_, settings)| settings.get("debug-assertions") == Some(&false.into()));
+    let crates = unchecked.filter_map(|(package, _)| package.strip_prefix("kontiki-"));
+    let directories: Vec<PathBuf> = crates.map(|name| root().join("crates").join(name)).collect();
+    assert!(!directories.is_empty());
+    for file in files("rs").iter().filter(|file| directories.iter().any(|directory| file.starts_with(directory))) {
+        assert!(!read(file).contains("debug_assert"), "{}: enable debug-assertions in Cargo.toml", file.display());
+    }
+}
+
 /// The simulator and the playground run one thread at a time, and have the standard library's locks in their public API.
 #[test]
 fn all_blocking_locks_are_checked() {
