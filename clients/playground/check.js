@@ -10,7 +10,7 @@ import path from 'node:path';
 import { chromium } from 'playwright-core';
 import { firstView, frames } from './figures.js';
 import { byKeys, byMouse } from './hands.js';
-import { byHand, embedded, emptyCluster, everyPresentedLesson, everyScene, messages, navigation, phoneCards, popovers, presentedLesson } from './lecture.js';
+import { byHand, embedded, emptyCluster, everyPresentedLesson, everyScene, messages, navigation, phoneCards, popovers, presentedEntries, presentedLesson } from './lecture.js';
 import { takeLessons } from './lesson.js';
 import { logs } from './logs.js';
 import { DESK, Page, PHONE } from './page.js';
@@ -64,6 +64,7 @@ const parts = {
   'dropped and delayed messages': onPage(messages),
   clicker: onPage(presentedLesson, { viewport: PROJECTOR }),
   'presented lessons': presentedLessons('present', { width: 1280, height: 720 }),
+  'presented entries': onPage(presentedEntries, { viewport: { width: 1366, height: 768 } }),
   'embedded lessons': presentedLessons('embed', { width: 960, height: 600 }),
   'empty cluster': onPage(emptyCluster, { viewport: PROJECTOR }),
   'cards on a phone': onPage(phoneCards, { viewport: PHONE }),

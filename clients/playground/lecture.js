@@ -77,6 +77,9 @@ export async function messages(page) {
 const overflowing = () => [...document.querySelectorAll('#cluster, #guide')].filter(own => own.scrollHeight > own.clientHeight || own.scrollWidth > own.clientWidth)
   .map(own => `${own.id} by ${own.scrollWidth - own.clientWidth}×${own.scrollHeight - own.clientHeight}`);
 
+/** Runs in the browser: the entries whose text does not fit their cell. */
+const clippedEntries = () => [...document.querySelectorAll('.cells .cell > *')].filter(own => own.scrollWidth > own.clientWidth).map(own => own.parentElement.ariaLabel);
+
 /** Runs in the browser: the labels on the ring that cover a member or another label. All of these shapes have round ends. */
 function coveringLabels() {
   const shapes = [...document.querySelectorAll('.ring :is(.disc, rect.body)')].map(own => {
@@ -184,6 +187,17 @@ export async function everyPresentedLesson(page, query, look) {
     }
   }
   assert.deepEqual(flaws, []);
+}
+
+/** The entry that a lesson is about can be read in full, even where buttons leave the logs little room. */
+export async function presentedEntries(page) {
+  const { tab } = page;
+  for (const [lesson, step, title] of [['figure-8', 3, 'Lesson 11'], ['majority', 5, 'Lesson 4'], ['old-leader', 2, 'Lesson 5']]) {
+    await tab.goto(`${base(page)}?present#lesson=${lesson}&step=${step}`);
+    await tab.locator('.story', { hasText: title }).waitFor();
+    await tab.locator('.cells .cell', { hasText: 'Rome' }).first().waitFor();
+    await page.until(`unclipped entries in ${title}`, async () => !(await tab.evaluate(clippedEntries)).length);
+  }
 }
 
 /** The empty cluster waits for the teacher, and its buttons grow with the window. */

@@ -31,8 +31,8 @@ import { createRing } from "./ring.js";
  * @property {(entry: import("./core.js").Entry, view: View) => string | undefined} [label] in a scene: its own name for an entry
  */
 
-/** The least width of a cell with its gap, in rem. */
-const CELL = 3.7;
+/** The least width of a cell with its gap, in rem. Long rows and the larger type of a presented lesson get wide cells. */
+const CELL = { narrow: 3.7, wide: 4.3 };
 const ZOOM_STEP = 0.03;
 /** The height that is reserved for parts that come and go, so that the rows keep their size. In rem. */
 const RESERVED = { meters: 4.9, overlap: 6.5 };
@@ -127,7 +127,8 @@ export function createStage(picks) {
   function measure() {
     const middle = (/** @type {HTMLElement} */ card) => (card.parentElement?.offsetTop ?? 0) + card.offsetTop + card.offsetHeight / 2;
     const width = (lanes[0].element.querySelector(".middle")?.clientWidth ?? 0) / parseFloat(getComputedStyle(document.documentElement).fontSize);
-    capacity = Math.max(3, Math.min(12, Math.floor(width / (width > 30 ? CELL + 0.6 : CELL))));
+    const isWide = width > 30 || !!getComputedStyle(arena).getPropertyValue("--wide-cells");
+    capacity = Math.max(3, Math.min(12, Math.floor(width / (isWide ? CELL.wide : CELL.narrow))));
     return { edge: lanes[0].element.offsetLeft, middles: [client, ...lanes].map(({ card }) => middle(card)) };
   }
 
