@@ -58,6 +58,7 @@ export function describeLetter(session, letter, hasLogs = true) {
     !ORDER[letter.kind] && el("p", {}, `“${letter.text}”`),
     letter.kind.includes("pre-vote") && el("p", { class: "muted" }, "Pre-vote is an extension (dissertation §9.6): a pre-candidate checks that it could win before it increments currentTerm and starts an election."),
     letter.kind === "heartbeat" && el("p", { class: "muted" }, "In the Raft paper, a heartbeat is an AppendEntries with no entries. Kontiki uses a separate message."),
+    letter.kind === "appended" && letter.agrees && hasLogs && el("p", { class: "muted" }, "Unlike in Figure 2, a follower may acknowledge one request twice: when it finds that the logs match, and again when the new entry is on disk."),
     letter.kind === "appended" && !letter.agrees && el("p", { class: "muted" }, "The suggested index is an optimization. In Figure 2, the reply has only term and success, and the leader decrements nextIndex."),
     fields.length > 0 && el("table", {}, ...fields.map(([field, value]) => el("tr", {},
       el("th", { scope: "row" }, el("code", {}, field)),

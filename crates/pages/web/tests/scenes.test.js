@@ -91,6 +91,15 @@ test("Figure 7", async () => {
   assert.deepEqual(progress(repaired, "match"), Array(6).fill(11));
 });
 
+test("Figures 7 and 8 explain the first request that is acknowledged twice", async () => {
+  for (const [id, place, follower] of [["figure-7", 2, 5], ["figure-8", 1, 2]]) {
+    const views = await play(id);
+    const acks = views[place].sent.filter(({ kind, agrees, from, sent }) => kind === "appended" && agrees && from === follower && sent > views[place - 1].now);
+    const [matched, stored] = acks.slice(-2).map(({ fields }) => new Map(fields).get("matchIndex"));
+    assert.match(scenes.find(scene => scene.id === id).steps[place].text, new RegExp(`acknowledges twice: index ${matched} .* index ${stored} .* on disk`));
+  }
+});
+
 test("Figure 8", async () => {
   const views = await play("figure-8");
   assert.deepEqual(views.map(view => `${logs(view)} ${leaders(view)}`), [

@@ -87,7 +87,7 @@ export const replication = {
       ask: { question: "The retry names entry 3 from term 1 as the preceding entry. Does {n3} accept it?", options: ["Yes, it has that entry", "No, that term is over"], answer: 0 },
       until: all(quiet, (view) => view.members[2].core?.log.applied === 5),
       result: [
-        "{n3} appended entries 4 and 5, and the leader advanced ● `matchIndex` for {n3} to 5.",
+        "{n3} acknowledged the retry twice: when the check passed, and when entry 4 was on disk. Entry 5 followed, so ● `matchIndex` is now 5.",
         "Every append passes this check, and a leader creates only one entry per index in its term. Together, these rules give *Log Matching*: two logs that share an entry's index and term are identical up to and including that entry.",
       ],
       rule: "consistency",

@@ -51,7 +51,7 @@ export const figure7 = {
     },
     {
       title: "The consistency check",
-      text: "AppendEntries names the preceding entry: index 10, {term 6}. Only {n4} and {n5} have that entry. They delete their conflicting entries and append the term-8 entry at index 11. The other four followers reject the request.",
+      text: "AppendEntries names the preceding entry: index 10, {term 6}. Four followers lack it and reject the request. {n4} and {n5} replace their conflicting entries with the term-8 entry. Unlike in the paper, each acknowledges twice: index 10 as soon as the check passes, and index 11 once the new entry is on disk.",
       play: (script) => script.wait(0.06),
     },
     {

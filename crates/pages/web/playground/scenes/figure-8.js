@@ -22,7 +22,7 @@ export const figure8 = {
     },
     {
       title: "(a) The term-2 entry reaches only one follower",
-      text: "{n1} is elected for {term 2} and appends an entry at index 2. It replicates the entry to {n2}, but its other AppendEntries requests are lost.",
+      text: "{n1} is elected for {term 2} and appends an entry at index 2. It replicates the entry to {n2}, but its other AppendEntries requests are lost. Unlike in the paper, {n2} acknowledges twice: index 1 as soon as it finds that the logs match, and index 2 once the new entry is on disk.",
       play(script) {
         script.elect(1);
         script.settle(appendsTo(3, 4, 5));
