@@ -10,7 +10,7 @@ import path from 'node:path';
 import { chromium } from 'playwright-core';
 import { firstView, frames } from './figures.js';
 import { byKeys, byMouse } from './hands.js';
-import { byHand, embedded, emptyCluster, everyPresentedLesson, everyScene, messages, navigation, phoneCards, popovers, presentedEntries, presentedLesson } from './lecture.js';
+import { byHand, embedded, emptyCluster, everyPresentedLesson, everyScene, messages, navigation, phoneCards, popovers, presentedEntries, presentedLesson, termLabels } from './lecture.js';
 import { takeLessons } from './lesson.js';
 import { logs } from './logs.js';
 import { DESK, Page, PHONE } from './page.js';
@@ -62,6 +62,7 @@ const parts = {
   'scenes on a phone': scenes(PHONE),
   'Figure 8 and a split vote by hand': onPage(byHand),
   'dropped and delayed messages': onPage(messages),
+  'terms in labels': onPage(termLabels),
   clicker: onPage(presentedLesson, { viewport: PROJECTOR }),
   'presented lessons': presentedLessons('present', { width: 1280, height: 720 }),
   'presented entries': onPage(presentedEntries, { viewport: { width: 1366, height: 768 } }),

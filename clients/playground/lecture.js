@@ -122,6 +122,17 @@ export async function everyScene(page, look) {
   }
 }
 
+/** Where cells show only terms, a message names its entry by that term too, and marks every index. */
+export async function termLabels(page) {
+  const { tab } = page;
+  for (const [fragment, title, label] of [['figure-8&step=4', '(c)', '4 at #3'], ['figure-7&step=3', 'The consistency check', 'ack #11']]) {
+    await tab.goto(`${base(page)}#scene=${fragment}`);
+    await tab.getByRole('heading', { name: title }).waitFor();
+    const labels = await tab.locator('.ring .message text').allTextContents();
+    assert.ok(labels.includes(label), `${fragment} shows ${labels}`);
+  }
+}
+
 /** A clicker takes a lesson, and the timeline rewinds it. */
 export async function presentedLesson(page) {
   const { tab } = page;
@@ -293,7 +304,7 @@ export async function navigation(page) {
   // Messages are labeled as the scene wants, even if free play has drawn them first.
   await tab.goto(`${address}#scene=figure-7&step=4`);
   await tab.getByRole('heading', { name: 'The leader lowers nextIndex' }).waitFor();
-  assert.ok((await tab.locator('.ring .message text').allTextContents()).includes('#10'));
+  assert.ok((await tab.locator('.ring .message text').allTextContents()).includes('6 at #10'));
 
   // The Roles diagram names the actual reason for a transition.
   await tab.goto(`${address}#run=1;seed+1;members+5;extensions+off;0+timeouts+manual;1+timeout+n1;3+pause+n1;8+resume+n1&at=8.1`);

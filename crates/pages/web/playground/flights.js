@@ -25,8 +25,9 @@ const LABEL_HEIGHT = 20;
 function word(message, view, features) {
   if (message.kind.startsWith("append") && (!features.has("logs") || features.has("timers"))) return "";
   const entry = carried(message, view);
-  if (entry && features.has("terms")) return `#${entry.index}`;
-  if (message.kind === "appended" && message.agrees) return `ack ${new Map(message.fields).get("matchIndex")}`;
+  // Where cells show only terms, a bare number is always a term, and an index has a “#”, as above the logs.
+  if (entry && features.has("terms")) return `${entry.term} at #${entry.index}`;
+  if (message.kind === "appended" && message.agrees) return `ack ${features.has("terms") ? "#" : ""}${new Map(message.fields).get("matchIndex")}`;
   if (entry) return entry.kind === "members" ? "config" : content(entry).slice(0, 7);
   if (message.kind === "append") return { entries: "entry", probe: "probe", commit: "" }[message.purpose ?? "commit"];
   const words = { "request-vote": "vote?", "request-pre-vote": "prevote?", "pre-vote": message.agrees ? "yes" : "no", "hand-over": "", heartbeat: "", "heartbeat-reply": "", other: "" };

@@ -46,7 +46,7 @@ export const figure7 = {
     },
     {
       title: "n1 is elected for term 8",
-      text: "{n4} and {n5} have more up-to-date logs and reject {n1}, but the other votes are enough. For every follower, {n1} initializes `nextIndex` to 11 and `matchIndex` to 0. It then appends a no-op entry.",
+      text: "{n4} and {n5} have more up-to-date logs and reject {n1}, but the other votes are enough. For every follower, {n1} initializes `nextIndex` to 11 and `matchIndex` to 0. It then appends and sends a no-op entry, “8 at #11”: term 8, index 11.",
       play: (script) => script.elect(1),
     },
     {

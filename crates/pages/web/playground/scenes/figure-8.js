@@ -13,7 +13,7 @@ export const figure8 = {
   steps: [
     {
       title: "Is an entry safe once a majority has it?",
-      text: "{n1} to {n5} are the paper's S1 to S5. Each box is a log entry, labeled with its term. All members have the term-1 entry at index 1, and every new leader will append one entry of its own.",
+      text: "{n1} to {n5} are the paper's S1 to S5. Each box is a log entry, labeled with its term. All members have the term-1 entry at index 1, and every new leader will append one entry of its own. A message labeled “4 at #3” carries the term-4 entry at index 3.",
       cluster: ["seed 1", "members 5"],
       play(script) {
         script.elect(3);
