@@ -67,6 +67,7 @@ const parts = {
   'presented lessons': presentedLessons('present', { width: 1280, height: 720 }),
   'presented entries': onPage(presentedEntries, { viewport: { width: 1366, height: 768 } }),
   'embedded lessons': presentedLessons('embed', { width: 960, height: 600 }),
+  'presented entries in a small frame': onPage(presentedEntries, { viewport: { width: 960, height: 600 } }),
   'empty cluster': onPage(emptyCluster, { viewport: PROJECTOR }),
   'cards on a phone': onPage(phoneCards, { viewport: PHONE }),
   embedded: onPage(embedded),

@@ -203,10 +203,11 @@ export async function everyPresentedLesson(page, query, look) {
 /** The entry that a lesson is about can be read in full, even where buttons leave the logs little room. */
 export async function presentedEntries(page) {
   const { tab } = page;
-  for (const [lesson, step, title] of [['figure-8', 3, 'Lesson 11'], ['majority', 5, 'Lesson 4'], ['old-leader', 2, 'Lesson 5']]) {
+  const steps = [['figure-8', 3, 'Lesson 11', 'Rome'], ['majority', 5, 'Lesson 4', 'Rome'], ['old-leader', 2, 'Lesson 5', 'Rome'], ['stale-read', 3, 'Lesson 6', 'Lima']];
+  for (const [lesson, step, title, entry] of steps) {
     await tab.goto(`${base(page)}?present#lesson=${lesson}&step=${step}`);
     await tab.locator('.story', { hasText: title }).waitFor();
-    await tab.locator('.cells .cell', { hasText: 'Rome' }).first().waitFor();
+    await tab.locator('.cells .cell', { hasText: entry }).first().waitFor();
     await page.until(`unclipped entries in ${title}`, async () => !(await tab.evaluate(clippedEntries)).length);
   }
 }

@@ -96,6 +96,8 @@ export function createStage(picks) {
   for (const part of [element, room, /** @type {HTMLElement} */ (document.getElementById("cluster"))]) watcher.observe(part);
   addEventListener("resize", resized);
 
+  const hasWideCells = () => !!getComputedStyle(arena).getPropertyValue("--wide-cells");
+
   /** Makes the stage as large as the window allows. @param {Setting} setting @param {boolean} hasRanges */
   function enlarge({ features, columns = 4 }, hasRanges) {
     const cluster = arena.closest("#cluster");
@@ -113,7 +115,9 @@ export function createStage(picks) {
     const buttons = Math.max(...lanes.map((lane) => lane.element.querySelectorAll(".move").length));
     const logs = hasRanges ? 32 : features.has("timers") ? 19 : features.has("terms") ? 2.4 * columns : 5.5 * columns;
     const widthAllows = rows.clientWidth / (rem * ((features.has("ring") ? 5 : 17) + logs + 4 * buttons));
-    let zoom = Math.max(11 / rem, Math.min(1.4, Math.max(16 / rem, widthAllows), height / needed));
+    // Wide cells already have large type. Enlarging them in a small frame would clip their text.
+    const readable = hasWideCells() ? Math.min(1, 16 / rem) : 16 / rem;
+    let zoom = Math.max(11 / rem, Math.min(1.4, Math.max(readable, widthAllows), height / needed));
     element.style.zoom = zoom.toFixed(2);
     // Zooming in leaves less width, so text may wrap and need more height than was measured.
     while (zoom - ZOOM_STEP >= 11 / rem && element.offsetHeight * zoom > height + 4) {
@@ -127,7 +131,7 @@ export function createStage(picks) {
   function measure() {
     const middle = (/** @type {HTMLElement} */ card) => (card.parentElement?.offsetTop ?? 0) + card.offsetTop + card.offsetHeight / 2;
     const width = (lanes[0].element.querySelector(".middle")?.clientWidth ?? 0) / parseFloat(getComputedStyle(document.documentElement).fontSize);
-    const isWide = width > 30 || !!getComputedStyle(arena).getPropertyValue("--wide-cells");
+    const isWide = width > 30 || hasWideCells();
     capacity = Math.max(3, Math.min(12, Math.floor(width / (isWide ? CELL.wide : CELL.narrow))));
     return { edge: lanes[0].element.offsetLeft, middles: [client, ...lanes].map(({ card }) => middle(card)) };
   }
