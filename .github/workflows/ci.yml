@@ -19,8 +19,29 @@ jobs:
         with:
           persist-credentials: false
       - uses: mamba-org/setup-micromamba@v2
+      - run: rustup default "$(cat .ci/toolchain)" && rustup component add clippy rustfmt # before the cache computes its key
+      - uses: Swatinem/rust-cache@v2
       - run: .ci/run
 
+  # The README's two commands, with the current stable Rust, as a newcomer runs them.
+  platforms:
+    if: github.event_name != 'workflow_dispatch'
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [macos-15, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: rustup update --no-self-update stable && rustup default stable
+      - uses: Swatinem/rust-cache@v2
+      - run: cargo build --locked && .ci/demo target/debug/kontiki
+      - run: cargo test --locked --workspace --no-fail-fast
+
+  # If the time runs out, re-run the job: it continues with the checks that have not passed.
   release-checks:
     if: github.event_name == 'workflow_dispatch' || github.ref_type == 'tag'
     runs-on: ubuntu-24.04
@@ -30,4 +51,16 @@ jobs:
           fetch-depth: 0 # earlier releases are built from the history
           persist-credentials: false
       - uses: mamba-org/setup-micromamba@v2
+      - uses: actions/cache/restore@v4
+        with:
+          path: target/release-checks
+          key: release-checks-${{ github.sha }}-${{ github.run_id }}-${{ github.run_attempt }}
+          restore-keys: release-checks-${{ github.sha }}-
+      - run: chmod o+x "$HOME" # one check runs the tests as another user
       - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/release # the checks of the packages need root
+        timeout-minutes: 340
+      - uses: actions/cache/save@v4
+        if: always()
+        with:
+          path: target/release-checks
+          key: release-checks-${{ github.sha }}-${{ github.run_id }}-${{ github.run_attempt }}
