@@ -55,12 +55,14 @@ async fn writes_that_are_given_up_leave_their_keys_usable() {
     while !is_given_up {
         assert!(began.elapsed() < Duration::from_secs(60), "no write is given up at its deadline");
         let mut requests = Vec::new();
-        for _ in 0..100 {
+        for _ in 0..5 {
             requests.push(prewrite(wire, &["a"], wire.timestamp().await).await);
         }
         let write =
             async |request: &PrewriteRequest| call(&mut sender.clone(), "KvPrewrite", "1n", request.clone()).await;
-        let codes = futures_util::future::join_all(requests.iter().map(write)).await;
+        // The first write goes alone. Otherwise it is durable before the server has read the others and checks its timers.
+        let mut codes = vec![write(&requests[0]).await];
+        codes.extend(futures_util::future::join_all(requests[1..].iter().map(write)).await);
         assert!(codes.iter().all(|code| matches!(code, Code::Ok | Code::DeadlineExceeded)), "{codes:?}");
         is_given_up = codes.contains(&Code::DeadlineExceeded);
         for PrewriteRequest { context, start_version, .. } in requests {
