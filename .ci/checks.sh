@@ -9,10 +9,16 @@
 
 # --- Lints ---
 
-check_format() { cargo fmt --all --check; }
+check_format() {
+    pinned_toolchain
+    cargo fmt --all --check
+}
 
 check_lints() {
-    cargo clippy --locked --quiet --workspace --all-targets --features kontiki-embed/simulator,post-quantum -- -D warnings
+    pinned_toolchain
+    local flags=(--locked --quiet --workspace --features 'kontiki-embed/simulator,post-quantum')
+    cargo clippy "${flags[@]}" --all-targets -- -D warnings
+    cargo clippy "${flags[@]}" --test kontiki -- -D warnings
 }
 
 # Covers the scripts that are newer than these linters.
@@ -48,20 +54,30 @@ check_pages() {
     node --test crates/pages/web/tests/*.test.js
 }
 
+check_ci_scripts() {
+    conda_packages actionlint
+    actionlint
+    .ci/test-release
+}
+
 check_dependencies() { .ci/deny; }
 
-# .ci/quick tests one crate at a time. That reuses the workspace's build only if the binary's package enables the same features.
+# The tests reuse the build of `cargo run` only if the binary enables the same features as the workspace. Likewise, .ci/quick
+# reuses the workspace's build when it tests one crate at a time.
 check_features() {
-    local tree=(cargo tree --locked --edges 'normal,build,dev' --prefix none --format '{p} [{f}]') differing
-    "${tree[@]}" --workspace | sed 's/ (\*)//' | sort -u >"$logs/workspace-features"
-    "${tree[@]}" --package kontiki | sed 's/ (\*)//' | sort -u >"$logs/binary-features"
+    local tree=(cargo tree --locked --prefix none --format '{p} [{f}]') differing
+    "${tree[@]}" --workspace --edges normal,build,dev | sed 's/ (\*)//' | sort -u >"$logs/workspace-features"
+    "${tree[@]}" --package kontiki --edges normal,build | sed 's/ (\*)//' | sort -u >"$logs/binary-features"
     differing=$(comm -13 "$logs/workspace-features" "$logs/binary-features")
     [ -n "$differing" ] || return 0
-    printf 'These crates have more features in the workspace. Enable them in the dev-dependencies of crates/kontiki:\n%s\n' "$differing" >&2
+    printf 'These crates have more features in the workspace. Enable them in the dependencies of crates/kontiki:\n%s\n' "$differing" >&2
     return 1
 }
 
-check_documentation() { RUSTDOCFLAGS='-D warnings' cargo doc --locked --workspace --no-deps --quiet; }
+check_documentation() {
+    pinned_toolchain
+    RUSTDOCFLAGS='-D warnings' cargo doc --locked --workspace --no-deps --quiet
+}
 
 check_generated_code() { cargo run --locked --quiet --package xtask --no-default-features --features codegen -- codegen --check; }
 
@@ -136,13 +152,39 @@ check_site() {
 
 # --- Tests ---
 
-# The README's command. It includes the data, commands and flags of all releases.
-check_tests() {
-    cargo test --workspace --no-fail-fast 2>&1 | tee "$logs/tests" && return
+# run_tests ARGUMENT…: `cargo test`, which must pass at least one test.
+run_tests() {
+    passes cargo test --no-fail-fast "$@" | tee "$logs/tests" && return
     # CI services show only the end of a long log.
     printf '\nThe failures again:\n'
     sed -n '/^failures:$/,/^test result: /p' "$logs/tests" | grep -A 12 'panicked at' | cut -c 1-500
     return 1
+}
+
+# The README's command. It includes the data, commands and flags of all releases.
+check_tests() { run_tests --workspace; }
+
+process_tests() { run_tests --locked --package kontiki --test kontiki -- "$@"; }
+
+# All process tests against the release binary, with the threads of an 8-core machine.
+check_processes() {
+    check_build
+    KONTIKI_TEST_BINARY=$(realpath "$program") process_tests
+}
+
+# Some of them with the threads of one core, and with thresholds that their data reaches.
+check_small_processes() {
+    check_build
+    KONTIKI_TEST_BINARY=$(realpath "$program") KONTIKI_CORES=1 KONTIKI_TEST_THRESHOLDS=small \
+        process_tests demo:: snapshots:: stores::running:: stores::ranges::backups:: stores::ranges::feed::
+}
+
+# All of them against the debug binary, which has assertions and checks the lock order.
+check_debug_processes() { KONTIKI_TEST_THRESHOLDS=small process_tests; }
+
+# The README's tests without root, with few open files, and beside a CPU hog.
+check_modest_machine() {
+    run_tests --locked --workspace --tests --config "target.'cfg(unix)'.runner = '$PWD/.ci/modest-machine'"
 }
 
 # The layering of the crates, the links in the manual, and the other rules for the source tree.
@@ -150,7 +192,10 @@ check_source_tree() { passes cargo test --locked --quiet --package kontiki --tes
 
 # The same tests at full size and with their wall-clock limits. They need an idle machine.
 check_thorough_tests() {
-    KONTIKI_TESTS=thorough RUST_TEST_THREADS=$(nproc) cargo test --locked --workspace --no-fail-fast
+    RUST_TEST_THREADS=$(nproc)
+    export KONTIKI_TESTS=thorough RUST_TEST_THREADS
+    check_tests
+    check_processes
 }
 
 # The runbooks that need OpenSSL 3 and age.
@@ -163,6 +208,7 @@ check_runbooks() {
 
 # The tasks that the workspace's own build leaves out, because they have many dependencies.
 check_tasks() {
+    pinned_toolchain
     cargo clippy --locked --quiet --package xtask --features faults --all-targets -- -D warnings
     cargo test --locked --quiet --package xtask --features faults
 }
@@ -175,19 +221,40 @@ check_exploration() {
     passes env EXPLORE_STATES=2000000 cargo test --locked --package kontiki-raft --features planted --test raft every_scenario
 }
 
+# Shuttle schedules the threads of the engine's inbox, the worker pools and the sharded storage.
+check_interleavings() {
+    local crates=(engine embed shards)
+    export RUSTFLAGS='--cfg kontiki_shuttle' CARGO_TARGET_DIR=$target/shuttle
+    passes cargo test --locked "${crates[@]/#/--package=kontiki-}" --lib --no-fail-fast interleavings::
+}
+
+# Needs root.
+check_disk_faults() {
+    need mkfs.ext4 e2fsprogs
+    cargo run --locked --quiet --package xtask --features faults -- faults
+}
+
 # Lints the fuzz targets, and runs each for a minute.
 check_fuzzing() {
     fuzz/run --lint
     fuzz/run
 }
 
-# --- The README's build ---
+# --- The release build ---
 
-check_build() { cargo build --locked --quiet --release; }
+check_build() {
+    pinned_toolchain
+    cargo build --locked --quiet --release
+}
 
 check_demo() {
     check_build
     .ci/demo "$program"
+}
+
+check_code_size() {
+    check_build
+    .ci/code_size.py
 }
 
 # Needs an idle machine.
@@ -209,7 +276,10 @@ check_portable_fallback() { .ci/portability fallback; }
 
 # --- Earlier releases ---
 
-check_interface() { .ci/interface.py; }
+check_interface() {
+    pinned_toolchain
+    .ci/interface.py
+}
 
 check_upgrades() {
     local release releases
@@ -222,6 +292,11 @@ check_upgrades() {
         RELEASE=$release clients/upgrade "$program"
         RELEASE=$release clients/upgrade-stores "$program"
     done
+}
+
+check_large_upgrade() {
+    check_build
+    clients/upgrade "$program" --large
 }
 
 # --- Software that we did not write ---
@@ -248,6 +323,11 @@ check_tikv_clients() {
     KONTIKI=$program clients/tikv/run rust go python java juicefs juicefs-migration
 }
 
+check_ycsb() {
+    check_build
+    KONTIKI=$program clients/tikv/run ycsb
+}
+
 check_s3() {
     conda_packages seaweedfs
     check_build
@@ -266,7 +346,7 @@ check_migration() {
     need /usr/sbin/haproxy haproxy
     need socat socat
     need ss iproute2
-    cargo build --locked --quiet --release
+    check_build
     local as_root=(env)
     [ "$(id -u)" -eq 0 ] || as_root=(sudo env "PATH=$PATH")
     "${as_root[@]}" "KONTIKI=$target/release/kontiki" clients/migration/run
@@ -278,6 +358,7 @@ check_playground() { .ci/playground; }
 
 # The checked-in WebAssembly modules are, byte for byte, what the source compiles to.
 check_wasm_modules() {
+    pinned_toolchain
     rustup target add wasm32-unknown-unknown
     cargo run --locked --quiet --package xtask --no-default-features -- modules --check
 }

@@ -51,6 +51,17 @@ print_summary() {
     cat "$logs/summary"
 }
 
+# Lints, rustdoc's JSON, WebAssembly, instruction counts and code sizes all change with the compiler. A rust-toolchain.toml
+# would pin them too, but would make every user download that compiler.
+pinned_toolchain() {
+    local version
+    version=$(cat .ci/toolchain)
+    [[ $(rustc --version) != "rustc $version "* ]] || return 0
+    rustup run "$version" cargo clippy --version >/dev/null 2>&1 ||
+        rustup toolchain install "$version" --no-self-update --profile minimal --component clippy,rustfmt
+    export RUSTUP_TOOLCHAIN=$version
+}
+
 debian_packages() {
     local sudo=()
     if ! command -v apt-get >/dev/null; then
@@ -82,7 +93,7 @@ conda_packages() {
 passes() {
     local output
     output=$(mktemp -p "$logs")
-    "$@" 2>&1 | tee "$output"
+    "$@" 2>&1 | tee "$output" || return
     grep -q '^test result: ok. [1-9]' "$output"
 }
 
