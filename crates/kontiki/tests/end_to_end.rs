@@ -13,6 +13,7 @@ mod etcd_files;
 mod faults;
 mod import;
 mod ledger;
+mod places;
 mod released;
 mod released_items;
 mod snapshots;

@@ -233,7 +233,7 @@ fn all_blocking_locks_are_checked() {
 #[test]
 fn no_constant_depends_on_debug_assertions() {
     for file in files("rs") {
-        for definition in read(&file).split("\nconst ").skip(1).filter_map(|rest| rest.split(';').next()) {
+        for definition in read(&file).lines().filter(|line| line.split_whitespace().any(|word| word == "const")) {
             assert!(!definition.contains("debug_assertions"), "{}: make this a setting: {definition}", file.display());
         }
     }

@@ -1,6 +1,6 @@
 //! The sizes at which a store divides its work into pages, blocks and batches.
 
-/// Internal size limits. No result may depend on them, and they may differ between the stores of a cluster.
+/// Internal size limits. No result may depend on them.
 ///
 /// Every build uses [`Thresholds::SHIPPED`]. The simulator varies them per seed, because its data is too small to reach
 /// the shipped values.

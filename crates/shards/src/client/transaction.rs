@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use kontiki_code_size::CollectTree;
 use kontiki_txn::{Acquire, Guard, Mutation, MutationKind, Timestamp, Write};
 
 use super::commit::{Commit, Committed};
@@ -157,7 +156,7 @@ impl Transaction {
         // Each deletion can hide one of the stored keys.
         let wanted = limit.saturating_add(written.iter().filter(|(_, entry)| entry.value.is_none()).count());
         let stored = keeping_alive(&mut self.heartbeat, self.reader.scan(span.clone(), wanted)).await?;
-        let mut pairs: BTreeMap<Bytes, Bytes> = stored.into_iter().collect_map();
+        let mut pairs: BTreeMap<Bytes, Bytes> = stored.into_iter().collect();
         for (key, entry) in written {
             match &entry.value {
                 Some(value) => pairs.insert(key.clone(), value.clone()),
