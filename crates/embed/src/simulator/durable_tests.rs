@@ -167,8 +167,8 @@ async fn pay<M: BatchMachine>(mut client: Client<M>, receipts: SharedReceipts) -
         };
         let place = match group.propose_once(id, serial, coin.to_le_bytes()).await {
             Ok(mut result) => result.get_u64_le() as usize,
-            Err(Error::SessionExpired) if lock(&receipts).is_flooded => {
-                let mut receipts = lock(&receipts);
+            Err(Error::SessionExpired) if receipts.lock().is_flooded => {
+                let mut receipts = receipts.lock();
                 receipts.expired += 1;
                 receipts.ended.push(id);
                 session = None;
@@ -179,14 +179,14 @@ async fn pay<M: BatchMachine>(mut client: Client<M>, receipts: SharedReceipts) -
             }
             Err(error @ (Error::SessionExpired | Error::ResultLost)) => return Err(error.to_string()),
             Err(_) => {
-                lock(&receipts).unanswered += 1;
+                receipts.lock().unanswered += 1;
                 continue;
             }
         };
         if *first_result.get_or_insert(place) != place {
             return Err(format!("coin {coin} has had the results {first_result:?} and {place}"));
         }
-        lock(&receipts).paid.insert(coin, place);
+        receipts.lock().paid.insert(coin, place);
         if client.random(4) > 0 {
             (serial, coin, first_result) = (serial + 1, client.random(u64::MAX), None);
         }
@@ -210,8 +210,8 @@ async fn open_and_close<M: BatchMachine>(
         is_opening = idle.is_empty() || is_opening && idle.len() < 6;
         if is_opening {
             idle.extend(group.open_session().await.map(|session| session.id()));
-        } else if floods && !lock(&receipts).is_flooded && client.random(8) == 0 {
-            lock(&receipts).is_flooded = true;
+        } else if floods && !receipts.lock().is_flooded && client.random(8) == 0 {
+            receipts.lock().is_flooded = true;
             for _ in 0..SESSIONS_MAX {
                 if group.open_session().await.is_err() {
                     break;
@@ -220,14 +220,14 @@ async fn open_and_close<M: BatchMachine>(
             let session = idle.remove(0);
             if group.propose_once(session, 1, client.random(u64::MAX).to_le_bytes()).await == Err(Error::SessionExpired)
             {
-                let mut receipts = lock(&receipts);
+                let mut receipts = receipts.lock();
                 receipts.expired += 1;
                 receipts.ended.push(session);
             }
         } else {
             let session = idle.swap_remove(client.random(idle.len() as u64) as usize);
             if group.close_session(session).await.is_ok() {
-                lock(&receipts).ended.push(session);
+                receipts.lock().ended.push(session);
             }
         }
     }
@@ -238,10 +238,10 @@ async fn open_and_close<M: BatchMachine>(
 async fn use_ended_sessions<M: BatchMachine>(mut client: Client<M>, receipts: SharedReceipts) -> Result<(), String> {
     while let Some(group) = client.next().await {
         let age = client.random(8) as usize;
-        let Some(session) = lock(&receipts).ended.iter().rev().nth(age).copied() else { continue };
+        let Some(session) = receipts.lock().ended.iter().rev().nth(age).copied() else { continue };
         match group.propose_once(session, u64::MAX, client.random(u64::MAX).to_le_bytes()).await {
             Ok(_) => return Err(format!("a command was executed in {session:?}, which had ended")),
-            Err(Error::SessionExpired) => lock(&receipts).refused += 1,
+            Err(Error::SessionExpired) => receipts.lock().refused += 1,
             Err(_) => {}
         }
     }
@@ -254,7 +254,7 @@ async fn audit<const DURABLE: bool>(
     receipts: SharedReceipts,
 ) -> Result<(), String> {
     while let Some(group) = client.next().await {
-        let acknowledged = lock(&receipts).paid.len();
+        let acknowledged = receipts.lock().paid.len();
         if let Ok(count) = group.read(|ledger| ledger.coins.len()).await
             && count < acknowledged
         {
@@ -282,7 +282,7 @@ fn run<const DURABLE: bool>(seed: u64, profile: Profile, flaw: Flaw) -> Result<R
     let expected = Arc::clone(&receipts);
     let simulation = simulation.check(move |ledgers| {
         ledgers.iter().try_for_each(|Ledger { coins, .. }| {
-            let is_whole = lock(&expected).paid.iter().all(|(coin, place)| coins.get(place - 1) == Some(coin));
+            let is_whole = expected.lock().paid.iter().all(|(coin, place)| coins.get(place - 1) == Some(coin));
             let is_once = coins.iter().collect::<BTreeSet<_>>().len() == coins.len();
             let is_right = is_whole && is_once && *coins == ledgers[0].coins;
             is_right.then_some(()).ok_or(format!("none lost: {is_whole}; none doubled: {is_once}"))
@@ -293,7 +293,7 @@ fn run<const DURABLE: bool>(seed: u64, profile: Profile, flaw: Flaw) -> Result<R
         faults = faults.with_storage_faults();
     }
     simulation.run_with(faults)?;
-    Ok(std::mem::take(&mut *lock(&receipts)))
+    Ok(std::mem::take(&mut *receipts.lock()))
 }
 
 /// `SESSION_SEEDS=1000` in the environment runs more.

@@ -48,7 +48,7 @@ impl StateMachine for Purse {
 }
 
 fn purse(engine: &Engine<Adapter<Purse>>, group: GroupId) -> Option<Purse> {
-    Some(lock(&engine.machine(group)?.replica().task_queue).state()?.machine.clone())
+    Some(engine.machine(group)?.replica().task_queue.lock().state()?.machine.clone())
 }
 
 /// For each coin, whether it must be there at the end. `None` if nobody knows.
@@ -63,7 +63,7 @@ async fn pay_and_split(mut client: Client<Purse>, receipts: Receipts) -> Result<
         } else {
             let coin = client.random(u64::MAX);
             let result = group.propose(coin.to_le_bytes()).await;
-            lock(&receipts).insert(coin, (result != Err(Error::Unknown)).then_some(result.is_ok()));
+            receipts.lock().insert(coin, (result != Err(Error::Unknown)).then_some(result.is_ok()));
         }
     }
     Ok(())
@@ -92,7 +92,7 @@ fn check_splits(seed: u64, profile: Profile) -> usize {
         left.extend(leader.children.iter().copied().map(GroupId));
         groups += 1;
     }
-    for (coin, paid) in lock(&receipts).iter() {
+    for (coin, paid) in receipts.lock().iter() {
         assert!(paid.is_none_or(|paid| paid == coins.contains(coin)), "seed {seed}: coin {coin} was paid: {paid:?}");
     }
     groups
@@ -154,7 +154,7 @@ impl Witness for Members<Purse> {
 
 impl Members<Purse> {
     fn group(&self, member: NodeId) -> Option<Group<Purse>> {
-        lock(&self.town.contexts).get(&member).map(|context| Group::new(Arc::clone(context), GROUP))
+        self.town.contexts.lock().get(&member).map(|context| Group::new(Arc::clone(context), GROUP))
     }
 }
 

@@ -212,7 +212,7 @@ pub fn simulation<M: Machine>() -> typed::Simulation<M> {
 /// Looks at a member's journal, unless its state machine is busy.
 pub fn inspect<M: Machine, T>(common: &Common<Erased>, look: impl FnOnce(&Journal) -> T) -> Option<T> {
     let replica = common.replicas.get(GROUP)?;
-    lock(&replica.task_queue).state().map(|state| look(state.machine.get::<M>().journal()))
+    replica.task_queue.lock().state().map(|state| look(state.machine.get::<M>().journal()))
 }
 
 /// Checks the order of indexes, times and tokens, and that no command was executed twice. Returns each command's index.
@@ -237,7 +237,7 @@ pub struct Coverage(Arc<Mutex<BTreeMap<&'static str, u64>>>);
 
 impl Coverage {
     pub fn reach(&self, situation: &'static str) {
-        *lock(&self.0).entry(situation).or_default() += 1;
+        *self.0.lock().entry(situation).or_default() += 1;
     }
 
     /// Runs as many seeds as the environment variable says, and checks that all `situations` occur.
@@ -247,7 +247,7 @@ impl Coverage {
         let fails =
             |seed: &u64| std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| run(*seed, &coverage))).is_err();
         let failed: Vec<u64> = (0..seeds).filter(fails).collect();
-        let reached = lock(&coverage.0);
+        let reached = coverage.0.lock();
         println!("{reached:?}");
         assert!(failed.is_empty(), "these seeds have failed: {failed:?}");
         for situation in situations {

@@ -31,7 +31,7 @@ async fn write<M: Machine>(mut client: Client<M>, history: Arc<Mutex<History>>) 
     while let Some(group) = client.next().await {
         let command = Command::draw(&mut client);
         if let Ok(reply) = group.with_timeout(Duration::from_millis(500)).propose(command).await {
-            lock(&history).acknowledged.push((command.id, reply.index));
+            history.lock().acknowledged.push((command.id, reply.index));
         }
     }
     Ok(())
@@ -44,13 +44,13 @@ fn export_path() -> PathBuf {
 
 async fn administer<M: Machine>(mut client: Client<M>, history: Arc<Mutex<History>>) -> Result<(), Failure> {
     while let Some(group) = client.next().await {
-        if lock(&history).is_exporting && client.random(10) == 0 {
-            let acknowledged = lock(&history).acknowledged.clone();
+        if history.lock().is_exporting && client.random(10) == 0 {
+            let acknowledged = history.lock().acknowledged.clone();
             if group.export(export_path()).await.is_ok() {
-                lock(&history).exported = acknowledged;
+                history.lock().exported = acknowledged;
             }
         }
-        if lock(&history).is_growing {
+        if history.lock().is_growing {
             // Failed steps are repeated until the operator sees three voters.
             let joiner = JOINERS[client.random(2) as usize];
             let group = group.with_timeout(Duration::from_secs(1));
@@ -265,7 +265,7 @@ impl Operator {
         let mut cluster = Cluster::new(faults, site, Vec::new()).unwrap();
         cluster.stop_script();
         let mut operator = Operator { cluster, history, random };
-        operator.until("a first export", |this| !lock(&this.history).exported.is_empty());
+        operator.until("a first export", |this| !this.history.lock().exported.is_empty());
         operator.disturb(&ORIGINAL, 10, 2_000);
         operator
     }
@@ -283,8 +283,8 @@ impl Operator {
     }
 
     fn until_write(&mut self) {
-        let before = lock(&self.history).acknowledged.len();
-        self.until("a write", |this| lock(&this.history).acknowledged.len() > before);
+        let before = self.history.lock().acknowledged.len();
+        self.until("a write", |this| this.history.lock().acknowledged.len() > before);
     }
 
     fn disturb(&mut self, members: &[NodeId], faults: u64, longest_pause_ms: u64) {
@@ -310,7 +310,7 @@ impl Operator {
 
     fn lines(&self, member: NodeId) -> Option<Vec<Line>> {
         let site = self.cluster.subject();
-        (site.lines_of)(&lock(&site.members.town.contexts).get(&member)?.common)
+        (site.lines_of)(&site.members.town.contexts.lock().get(&member)?.common)
     }
 
     fn voters(&self, member: NodeId) -> Option<usize> {
@@ -322,11 +322,11 @@ impl Operator {
         let last = ORIGINAL.iter().filter_map(|member| self.lines(*member)?.pop()).max_by_key(|line| line.index);
         members.iter().for_each(|member| self.act(Action::Crash, *member));
         self.cluster.subject_mut().lost = members;
-        lock(&self.history).is_exporting = false;
+        self.history.lock().is_exporting = false;
         self.cluster.heal_all().unwrap();
         // A survivor syncs what it has applied, and the last calls end.
         self.cluster.run_for(Duration::from_secs(3)).unwrap();
-        (last, std::mem::take(&mut lock(&self.history).acknowledged))
+        (last, std::mem::take(&mut self.history.lock().acknowledged))
     }
 
     /// Recovers on `first`, grows to three voters, and returns the lines on which they agree.
@@ -350,11 +350,11 @@ impl Operator {
 
         let members = [first, JOINERS[0], JOINERS[1]];
         JOINERS.iter().for_each(|joiner| self.act(Action::Start, *joiner));
-        lock(&self.history).is_growing = true;
+        self.history.lock().is_growing = true;
         self.disturb(&members, 8, 1_500);
         self.cluster.heal_all().unwrap();
         self.until("three voters", |this| members.iter().all(|member| this.voters(*member) == Some(3)));
-        lock(&self.history).is_growing = false;
+        self.history.lock().is_growing = false;
 
         // A repeated recovery would now lose a write that only the new members have.
         self.act(Action::Crash, first);
@@ -372,13 +372,13 @@ impl Operator {
             assert_eq!(self.voters(member), Some(3));
             assert!(self.lines(member).unwrap() == lines, "{member} differs from {first}");
         }
-        check_contains(&lines, &lock(&self.history).acknowledged);
+        check_contains(&lines, &self.history.lock().acknowledged);
         lines
     }
 
     /// Checks that the first write after the recovery comes after the last line of the lost cluster.
     fn check_continues(&self, lines: &[Line], lost: Option<Line>) {
-        let (_, index) = lock(&self.history).acknowledged[0];
+        let (_, index) = self.history.lock().acknowledged[0];
         let new = lines.iter().find(|line| line.index == index).unwrap();
         assert!(lost.is_none_or(|lost| lost.time < new.time && lost.token < new.token), "{new:?} follows {lost:?}");
     }
@@ -404,7 +404,7 @@ fn import<M: Machine>(seed: u64, coverage: &Coverage) {
     let lines = operator.recover(IMPORTER);
 
     let imported = &operator.cluster.subject().imported;
-    check_contains(imported, &lock(&operator.history).exported);
+    check_contains(imported, &operator.history.lock().exported);
     assert!(lines.starts_with(imported), "imported commands are lost");
     assert!(acknowledged.iter().all(|(_, index)| *index < lines[imported.len()].index), "an index is reused");
     if !is_clock_behind {

@@ -37,12 +37,12 @@ impl<M: Machine> History<M> {
         };
         assert!(executed.is_none_or(|(id, _)| attempts.iter().any(|it| it.id == id)), "another command's result");
         self.rule_out(attempts);
-        lock(&self.outcomes).extend(executed);
+        self.outcomes.lock().extend(executed);
         true
     }
 
     fn rule_out(&self, attempts: &[Command]) {
-        lock(&self.outcomes).extend(attempts.iter().map(|command| (command.id, None)));
+        self.outcomes.lock().extend(attempts.iter().map(|command| (command.id, None)));
     }
 
     async fn propose(self: Arc<Self>, mut client: Client<M>) -> Result<(), Failure> {
@@ -54,7 +54,7 @@ impl<M: Machine> History<M> {
     }
 
     async fn lead(self: Arc<Self>, leader: Leader<M>) -> Result<(), Failure> {
-        lock(&self.leaders).push(leader.clone());
+        self.leaders.lock().push(leader.clone());
         let token = leader.fencing_token();
         let command = Command { id: token, fence: Some(token), ..Command::default() };
         self.record(&[command], &leader.propose(command).await);
@@ -65,7 +65,7 @@ impl<M: Machine> History<M> {
     async fn propose_fenced(self: Arc<Self>, mut client: Client<M>) -> Result<(), Failure> {
         while client.next().await.is_some() {
             let age = client.random(2) as usize;
-            let Some(leader) = lock(&self.leaders).iter().rev().nth(age).cloned() else { continue };
+            let Some(leader) = self.leaders.lock().iter().rev().nth(age).cloned() else { continue };
             if client.timeout(Duration::ZERO, leader.deposed()).await.is_some() {
                 continue;
             }
@@ -160,7 +160,7 @@ impl<M: Machine> History<M> {
                     Some(Ok(event)) => {
                         self.coverage.reach("event delivered");
                         let previous = std::mem::replace(&mut position, event.index);
-                        lock(&self.events).push((previous, event));
+                        self.events.lock().push((previous, event));
                     }
                     Some(Err(CallError::Compacted { through })) => {
                         assert!(through > position, "a subscriber at {position} is told of compaction to {through}");
@@ -180,13 +180,13 @@ impl<M: Machine> History<M> {
         let lines = &machines[0].journal().lines;
         assert!(machines.iter().all(|machine| machine.journal().lines == *lines), "the replicas differ");
         let indexes = check_order(lines);
-        for (id, outcome) in lock(&self.outcomes).iter() {
+        for (id, outcome) in self.outcomes.lock().iter() {
             assert_eq!(indexes.get(id), outcome.as_ref(), "the client of command {id} was misinformed");
         }
-        for (previous, event) in lock(&self.events).iter() {
+        for (previous, event) in self.events.lock().iter() {
             assert_eq!(Some(event), next_event(lines, *previous).as_ref(), "wrong event after {previous}");
         }
-        let leaders: BTreeSet<_> = lock(&self.leaders).iter().map(|it| (it.term(), it.fencing_token())).collect();
+        let leaders: BTreeSet<_> = self.leaders.lock().iter().map(|it| (it.term(), it.fencing_token())).collect();
         assert!(leaders.iter().is_sorted_by(|earlier, later| earlier.1 < later.1), "tokens fall: {leaders:?}");
     }
 }
@@ -295,7 +295,7 @@ fn run<M: Machine>(seed: u64, coverage: &Coverage) {
     let town = Arc::clone(&cluster.subject().town);
     while cluster.now() < cluster.plan().duration {
         cluster.run_for(PAUSE_MAX).unwrap();
-        if lock(&town.contexts).values().any(|context| context.common.views.are_awaited(GROUP)) {
+        if town.contexts.lock().values().any(|context| context.common.views.are_awaited(GROUP)) {
             coverage.reach("snapshot waits for a view");
         }
     }
@@ -303,7 +303,7 @@ fn run<M: Machine>(seed: u64, coverage: &Coverage) {
 
     // The clients have finished, so only the leader's timer can make the remaining deadlines fire.
     let members = cluster.fit_members(GROUP);
-    let pending = |id: &NodeId| inspect::<M, _>(&lock(&town.contexts).get(id)?.common, |it| it.deadlines.len());
+    let pending = |id: &NodeId| inspect::<M, _>(&town.contexts.lock().get(id)?.common, |it| it.deadlines.len());
     if members.iter().any(|id| pending(id) > Some(0)) {
         coverage.reach("deadline without commands");
         cluster.run_for(Duration::from_secs(15)).unwrap();
