@@ -2,14 +2,14 @@ use std::time::Duration;
 
 use crate::{Condvar, Mutex, RwLock};
 
-/// Both fields have the same type, but each is its own class.
+/// A derived constructor counts as one expression, so only their types put these locks into different classes.
 #[derive(Default)]
 struct Pair<T> {
     first: Mutex<T>,
-    second: Mutex<T>,
+    second: Mutex<Vec<T>>,
 }
 
-fn nest<T>(outer: &Mutex<T>, inner: &Mutex<T>) {
+fn nest<A, B>(outer: &Mutex<A>, inner: &Mutex<B>) {
     let _outer = outer.lock();
     let _inner = inner.lock();
 }
