@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kontiki_raft::NodeId;
-use kontiki_sim::etcd::{Answer, EtcdSubject, History, Mix, Request, checks};
+use kontiki_sim::etcd::{Answer, EtcdSubject, History, Mix, Request, checks, standby};
 use kontiki_sim::{Cluster, Plan, Profile, Subject, Violation};
 
 fn run(plan: Plan, mix: Mix) -> Result<Cluster<EtcdSubject>, Violation> {
@@ -68,4 +68,16 @@ fn the_same_seed_gives_the_same_history() {
 
 fn limits() -> checks::Limits {
     checks::Limits { election_timeout: Duration::from_secs(1), ..checks::Limits::default() }
+}
+
+#[test]
+fn a_cutover_without_a_fence_is_noticed() {
+    let violation = standby::run_without_fence(1).unwrap_err();
+    let expected = [
+        "at most one side accepts writes",
+        "a promotion loses no acknowledged write",
+        "both sides have the same keys at a revision",
+        "a standby expires no lease",
+    ];
+    assert!(expected.contains(&violation.property), "{violation:?}");
 }

@@ -42,6 +42,13 @@ pub(crate) fn run(plan: Plan, on_line: Option<&mut dyn FnMut(&Line)>) -> (Report
     run_scenario(Scenario::draw(plan.seed), plan, on_line)
 }
 
+/// Makes a run whose cutover omits the fence, which the checkers must notice. A unit test would compile the simulator again.
+#[doc(hidden)]
+pub fn run_without_fence(seed: u64) -> Result<(), Violation> {
+    let scenario = Scenario { fences: false, ..Scenario::draw(seed) };
+    run_scenario(scenario, Plan::draw_for_standby(seed), None).1
+}
+
 fn run_scenario(
     scenario: Scenario,
     plan: Plan,
@@ -58,17 +65,4 @@ fn run_scenario(
     });
     report.note_marks(&marks);
     (report, outcome)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_cutover_without_a_fence_is_noticed() {
-        let scenario = Scenario { fences: false, ..Scenario::draw(1) };
-        let violation = run_scenario(scenario, Plan::draw_for_standby(1), None).1.unwrap_err();
-        let expected = [truth::ONE_WRITER, truth::NOTHING_LOST, truth::SAME_KEYS, truth::NO_EXPIRY];
-        assert!(expected.contains(&violation.property), "{violation:?}");
-    }
 }
