@@ -63,12 +63,13 @@ check_ci_scripts() {
 check_dependencies() { .ci/deny; }
 
 # The tests reuse the build of `cargo run` only if the binary enables the same features as the workspace. Likewise, .ci/quick
-# reuses the workspace's build when it tests one crate at a time.
+# reuses the workspace's build when it tests one crate at a time. The exception is kontiki-embed, whose typed API would add
+# another copy of the engine to every release build.
 check_features() {
     local tree=(cargo tree --locked --prefix none --format '{p} [{f}]') differing
     "${tree[@]}" --workspace --edges normal,build,dev | sed 's/ (\*)//' | sort -u >"$logs/workspace-features"
     "${tree[@]}" --package kontiki --edges normal,build | sed 's/ (\*)//' | sort -u >"$logs/binary-features"
-    differing=$(comm -13 "$logs/workspace-features" "$logs/binary-features")
+    differing=$(comm -13 "$logs/workspace-features" "$logs/binary-features" | sed '/^kontiki-embed /d')
     [ -n "$differing" ] || return 0
     printf 'These crates have more features in the workspace. Enable them in the dependencies of crates/kontiki:\n%s\n' "$differing" >&2
     return 1

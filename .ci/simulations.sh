@@ -5,7 +5,7 @@
 # The seeds of the merge gate. They run in the tests' own build, which has all assertions and costs no further compilation.
 check_seeds() {
     local simulator=$target/debug/kontiki
-    cargo build --locked --quiet --profile test
+    cargo test --locked --quiet --workspace --no-run
     "$simulator" sim --seeds 0..20
     "$simulator" sim --seeds 20..40 --profile follow-ups
     "$simulator" sim --seeds 160..172 --profile shards

@@ -13,6 +13,7 @@ const FLOORS: &[(&str, u8)] = &[
     ("kontiki", 10),
     ("lab-tools", 9),
     ("lab-bench", 9),
+    ("lab-load", 8),
     ("lab-processes", 8),
     ("etcd-tools", 8),
     ("etcd-member", 7),

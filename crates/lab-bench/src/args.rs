@@ -6,9 +6,9 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use kontiki_cli::goflags;
 use kontiki_etcd_client::settings::Settings;
-use serde::Serialize;
-
-use super::arrivals::Spacing;
+use kontiki_lab_load::Operation;
+use kontiki_lab_load::etcd::arrivals::Spacing;
+use kontiki_lab_load::groups::outage::Fault;
 
 // The operation and the flags of all operations. `command.rs` says which one has which.
 #[derive(Args, Debug)]
@@ -138,38 +138,6 @@ pub struct BenchArgs {
     pub settings: Settings,
 }
 
-/// The operation that clients repeat.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ValueEnum)]
-#[serde(rename_all = "lowercase")]
-pub enum Operation {
-    /// Write a key
-    Put,
-    /// Read a key (linearizable)
-    Get,
-    /// Read a key from the member's local state, which may be stale (serializable)
-    Sget,
-    /// Read --limit keys, starting at a random key (linearizable)
-    Range,
-    /// Read all keys in pages of --limit keys at a single revision, the way Kubernetes lists objects
-    List,
-    /// Read a key, then write it in a transaction that succeeds only if the key has not changed (compare-and-swap)
-    Cas,
-    /// Read or write a key; --reads sets the proportion
-    Mixed,
-    /// Write keys that are watched by --watchers clients. Latency is the time from a write until a watcher receives it
-    Watch,
-    /// Grant a lease, attach a key to it, and revoke the lease
-    Lease,
-    /// Library: run three members with many Raft groups in this process, and measure elections, idle cost and writes
-    Groups,
-    /// Sharded store: start three stores, and measure memory usage, timestamp allocation, scans and range splits
-    Shards,
-    /// Sharded store: start five stores, kill and partition them under load, and verify that no data is lost
-    ShardFaults,
-    /// Tenants: start members, and measure what tenants cost and how well they are isolated
-    Tenants,
-}
-
 /// A part of `kontiki bench tenants`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum TenantPhase {
@@ -187,37 +155,6 @@ pub enum TenantPhase {
     ControlPlanes,
     /// As many tenants as --live, which read and write as fast as they can. Runs only if it is named
     Busy,
-}
-
-/// How a member fails.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ValueEnum)]
-#[serde(rename_all = "lowercase")]
-pub enum Fault {
-    /// The member exits without transferring leadership, as after `kill -9`
-    Kill,
-    /// The member's disk stalls on every write, while its network connections keep working
-    Disk,
-}
-
-impl Operation {
-    /// True if a response contains --limit keys.
-    pub fn lists(self) -> bool {
-        matches!(self, Operation::Range | Operation::List)
-    }
-
-    /// True if the operation only makes sense on keys that exist.
-    pub fn needs_keys(self) -> bool {
-        match self {
-            Operation::Get
-            | Operation::Sget
-            | Operation::Range
-            | Operation::List
-            | Operation::Cas
-            | Operation::Mixed => true,
-            Operation::Put | Operation::Watch | Operation::Lease => false,
-            Operation::Groups | Operation::Shards | Operation::ShardFaults | Operation::Tenants => false,
-        }
-    }
 }
 
 impl BenchArgs {

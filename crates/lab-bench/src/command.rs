@@ -5,8 +5,9 @@
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches, ValueEnum as _};
 use kontiki_etcd_client::settings::Settings;
+use kontiki_lab_load::Operation;
 
-use super::args::{BenchArgs, Operation};
+use super::args::BenchArgs;
 
 /// Explains in the help which keys a run writes, so that nobody is surprised.
 const LEFT_BEHIND: &str = "\

@@ -1,34 +1,26 @@
 //! `kontiki bench groups`: three members with many Raft groups in this process, with real files and sockets.
 //!
-//! The parts run in this order, on one [`cluster`]: elections, a [`quiet`] time, [`mod@load`], a restart, [`transfers`], an
+//! The parts run in this order, on one [`Cluster`]: elections, a [`quiet`] time, a [`Load`], a restart, [`transfers`], an
 //! [`outage`] for each fault, and [`splits`]. [`reach`] finds out when groups can be written. [`report`] has all results.
 
-mod cluster;
-mod counter;
-mod load;
-mod outage;
-mod quiet;
-mod reach;
 mod report;
-mod splits;
-mod transfers;
-mod usage;
 
 use std::time::{Duration, Instant};
 
 use kontiki_embed::{GroupId, NodeId};
+use kontiki_lab_load::groups::cluster::{Cluster, MEMBERS};
+use kontiki_lab_load::groups::load::Load;
+use kontiki_lab_load::groups::usage::Sample;
+use kontiki_lab_load::groups::{outage, quiet, reach, splits, transfers};
 
 use super::args::BenchArgs;
 use super::environment::Environment;
 use super::plan::{self, BadInput};
-use cluster::{Cluster, MEMBERS};
 use kontiki_cli::Failure;
 use kontiki_cli::output::print;
 use kontiki_etcd_client::Context;
 use kontiki_etcd_client::session::asked_to_end;
-use load::Load;
 use report::{FORMAT, Idle, Report};
-use usage::Sample;
 
 /// The member that hands over its groups, and fails.
 const CHOSEN: NodeId = NodeId(1);

@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use super::tally::Latencies;
+use kontiki_lab_load::etcd::tally::Latencies;
 
 /// Number of lines each time that the distance to 100 % is halved, as in HdrHistogram's own tools.
 const STEPS: u32 = 5;
@@ -31,7 +31,7 @@ pub fn write(latencies: &Latencies, mut to: impl Write) -> io::Result<()> {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-    use crate::tally::latencies;
+    use kontiki_lab_load::etcd::tally::latencies;
 
     #[test]
     fn the_last_row_has_everything() {

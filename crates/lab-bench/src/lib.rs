@@ -3,26 +3,18 @@
 //!
 //! 1. The arguments ([`command`], [`args`]) become a [`plan`], or an error that says what to change.
 //! 2. [`environment`], [`servers`] and, if requested, [`disk_speed`] collect the first part of the report.
-//! 3. [`run`](mod@run) starts clients ([`load`]) and [`watchers`]. [`pace`] decides which client may send next, and
-//!    when; [`arrivals`] has the times at which operations of an open loop are due. [`operate`] makes the calls on the
-//!    [`keys`], and adds a [`stamp`] to values that are watched.
+//! 3. [`run`](mod@run) starts the clients and watchers of [`kontiki_lab_load::etcd`].
 //!    `kontiki bench groups` is a program of its own ([`groups`]), and so are [`shards`], [`shard_faults`] and [`tenants`].
-//! 4. [`tally`] counts the results, [`process`] measures the server processes, and [`report`], [`text`] and [`hgrm`]
-//!    write the output.
+//! 4. [`process`] measures the server processes, and [`report`], [`text`] and [`hgrm`] write the output.
 //!
 //! This crate is internal to the program `kontiki`: its items can change in any version.
 #![allow(missing_docs, rustdoc::private_intra_doc_links)]
 
 mod args;
-mod arrivals;
 mod command;
 mod environment;
 mod groups;
 mod hgrm;
-mod keys;
-mod load;
-mod operate;
-mod pace;
 mod plan;
 mod process;
 mod report;
@@ -30,11 +22,8 @@ mod run;
 mod servers;
 mod shard_faults;
 mod shards;
-mod stamp;
-mod tally;
 mod tenants;
 mod text;
-mod watchers;
 
 use std::fs::File;
 use std::path::Path;
@@ -46,15 +35,16 @@ use kontiki_cli::disk_speed;
 use kontiki_cli::output::print;
 use kontiki_etcd_client::session::asked_to_end;
 use kontiki_etcd_client::{Connection, Context};
+use kontiki_lab_load::Operation;
+use kontiki_lab_load::etcd::operate::Work;
+use kontiki_lab_load::etcd::stamp::Stamps;
 
-use args::{BenchArgs, Operation};
+use args::BenchArgs;
 pub use command::BenchCommand;
 use environment::Environment;
-use operate::Work;
 use plan::{BadInput, Plan};
 use report::{Around, Report, Setup};
 use run::Run;
-use stamp::Stamps;
 
 /// Runs the benchmark, and reports an error on standard error.
 pub fn run(args: &BenchArgs) -> ExitCode {

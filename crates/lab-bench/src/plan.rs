@@ -6,13 +6,14 @@ use bytes::Bytes;
 use kontiki_cli::Failure;
 use kontiki_etcd_client::Context;
 use kontiki_etcd_client::Format;
+use kontiki_lab_load::Operation;
+use kontiki_lab_load::etcd::arrivals::Spacing;
+use kontiki_lab_load::etcd::keys::KeySpace;
+use kontiki_lab_load::etcd::stamp::STAMP;
 use kontiki_world::Random;
 use serde::Serialize;
 
-use super::args::{BenchArgs, Operation};
-use super::arrivals::Spacing;
-use super::keys::KeySpace;
-use super::stamp::STAMP;
+use super::args::BenchArgs;
 
 const SECONDS: f64 = 10.0;
 const WARMUP: f64 = 1.0;

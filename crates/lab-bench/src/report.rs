@@ -3,15 +3,15 @@
 
 use kontiki_cli::disk_speed::Disk;
 use kontiki_code_size::ColdSort;
+use kontiki_lab_load::Operation;
+use kontiki_lab_load::etcd::tally::{LATE, Latencies, Tally};
 use serde::Serialize;
 
-use super::args::Operation;
 use super::environment::Environment;
 use super::plan::Plan;
 use super::process::Usage;
 use super::run::Ran;
 use super::servers::{Members, Server};
-use super::tally::{LATE, Latencies, Tally};
 
 /// Is increased when a name in the report gets another meaning.
 const FORMAT: u32 = 1;
@@ -220,8 +220,8 @@ pub mod tests {
     use std::time::{Duration, Instant};
 
     use super::*;
-    use crate::pace::Turn;
-    use crate::tally::{Finished, Kind};
+    use kontiki_lab_load::etcd::pace::Turn;
+    use kontiki_lab_load::etcd::tally::{Finished, Kind};
 
     /// The report of a run with operations that took 1 to 100 ms, each due 2 ms before it was sent, and three errors.
     pub fn sample(line: &str) -> Report {

@@ -8,17 +8,17 @@ use std::time::{Duration, Instant};
 use kontiki_cli::Failure;
 use kontiki_etcd_client::Connection;
 use kontiki_etcd_client::session::asked_to_end;
+use kontiki_lab_load::etcd::arrivals::Arrivals;
+use kontiki_lab_load::etcd::load::{Board, run_client};
+use kontiki_lab_load::etcd::operate::{Client, Work};
+use kontiki_lab_load::etcd::pace::{Closed, Limits, Open, Pace};
+use kontiki_lab_load::etcd::tally::Tally;
+use kontiki_lab_load::etcd::watchers::Watchers;
 use tokio::task::JoinSet;
 use tokio::time::{interval_at, sleep_until};
 
-use super::arrivals::Arrivals;
-use super::load::{Board, work};
-use super::operate::{Client, Work};
-use super::pace::{Closed, Limits, Open, Pace};
 use super::plan::Plan;
 use super::process::{self, Usage};
-use super::tally::Tally;
-use super::watchers::Watchers;
 
 /// Time between two lines of progress.
 const EVERY: Duration = Duration::from_secs(1);
@@ -88,7 +88,7 @@ impl Run<'_> {
         for number in 0..self.plan.clients {
             let connection = &self.connections[number % self.connections.len()];
             let client = Client::new(Arc::clone(&self.work), Arc::clone(connection));
-            clients.spawn(work(client, number, Arc::clone(pace), Arc::clone(board), self.time_limit));
+            clients.spawn(run_client(client, number, Arc::clone(pace), Arc::clone(board), self.time_limit));
         }
         if let (Some(rate), Some(spacing)) = (self.plan.rate, self.plan.arrivals) {
             let arrivals = Arrivals::new(rate, spacing, self.plan.seed);

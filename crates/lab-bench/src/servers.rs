@@ -11,10 +11,10 @@ use kontiki_cli::Failure;
 use kontiki_cli::progress::Progress;
 use kontiki_etcd_client::trouble::Cause;
 use kontiki_etcd_client::{Connection, Context};
+use kontiki_lab_load::etcd::operate::Work;
 use serde::Serialize;
 use tonic::Status;
 
-use super::operate::Work;
 use super::plan::{BadInput, Plan};
 
 /// Most keys, and bytes, that are written in one transaction before a run; servers allow 128 and 1.5 MiB.

@@ -4,16 +4,13 @@
 //! It measures the memory of empty stores, timestamps and a scan ([`reads`]), then a steady writer with and without
 //! splits, transactions on one key ([`hot_key`]), the cost of a [`feed`], and many splits ([`splits`]). [`report`] has all results.
 
-mod feed;
-mod hot_key;
-mod reads;
 mod report;
-mod splits;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kontiki_lab_load::shards::{feed, hot_key, reads, results, splits};
 use kontiki_shards::{Client, Error, Placement, Request, Space};
 use kontiki_tikv::Remote;
 use kontiki_tls::{Connector, ConnectorFiles};
@@ -95,7 +92,8 @@ async fn measure(args: &BenchArgs) -> Result<Report, Failure> {
         // Each way begins with a cluster of its own, so that the ranges of the first do not slow down the second.
         let cluster = Cluster::new(args).await?;
         let measured = splits::many(&cluster.client, &prefix("split"), count, at_once, clients).await;
-        splits.push(report::Splits { resident_bytes: cluster.resident_bytes(), ..measured.map_err(failed("splits"))? });
+        splits
+            .push(results::Splits { resident_bytes: cluster.resident_bytes(), ..measured.map_err(failed("splits"))? });
         cluster.end().await;
     }
     Ok(Report {

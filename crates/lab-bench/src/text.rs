@@ -2,7 +2,8 @@
 
 use std::fmt::Write;
 
-use super::args::Operation;
+use kontiki_lab_load::Operation;
+
 use super::report::{Figures, Report, Summary, late};
 
 /// A comparison with the disk makes sense only for operations that write.

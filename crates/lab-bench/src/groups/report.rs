@@ -3,16 +3,15 @@
 use std::fmt::Write;
 
 use kontiki_cli::Failure;
+use kontiki_lab_load::groups::cluster::MEMBERS;
+use kontiki_lab_load::groups::load::{Active, Writes};
+use kontiki_lab_load::groups::outage::{Fault, Outage};
+use kontiki_lab_load::groups::quiet::Quiet;
+use kontiki_lab_load::groups::reach::Reached;
+use kontiki_lab_load::groups::splits::Splits;
+use kontiki_lab_load::groups::transfers::Transfers;
 use serde::Serialize;
 
-use super::cluster::MEMBERS;
-use super::load::{Active, Writes};
-use super::outage::Outage;
-use super::quiet::Quiet;
-use super::reach::Reached;
-use super::splits::Splits;
-use super::transfers::Transfers;
-use crate::args::Fault;
 use crate::environment::Environment;
 
 /// Is increased when a name in the report gets another meaning.
@@ -110,27 +109,25 @@ impl Report {
         if let Some(Transfers { transfers, failed, seconds, per_second }) = &self.transfers {
             writeln!(text, "transfers   {per_second:.0}/s: {transfers} in {seconds:.2} s; {failed} failed")?;
         }
-        self.outages.iter().try_for_each(|outage| outage.write(text))
+        self.outages.iter().try_for_each(|outage| write_outage(outage, text))
     }
 }
 
-impl Outage {
-    fn write(&self, text: &mut String) -> std::fmt::Result {
-        let Outage { fault, led, undisturbed, writable, away, back, leads_again } = self;
-        let what = match fault {
-            Fault::Kill => "killed",
-            Fault::Disk => "disk stall",
-        };
-        writeln!(text, "{what:<12}a member that led {led} groups")?;
-        writeln!(text, "  before    a write to each of those groups took {}", times(undisturbed))?;
-        writeln!(text, "  writable  those groups accepted writes again after {}", times(writable))?;
-        writeln!(text, "  away      while the member was unavailable: {}", quiet(away))?;
-        writeln!(
-            text,
-            "  back      the member caught up in all groups after {}; groups it leads: {leads_again}",
-            times(back)
-        )
-    }
+fn write_outage(outage: &Outage, text: &mut String) -> std::fmt::Result {
+    let Outage { fault, led, undisturbed, writable, away, back, leads_again } = outage;
+    let what = match fault {
+        Fault::Kill => "killed",
+        Fault::Disk => "disk stall",
+    };
+    writeln!(text, "{what:<12}a member that led {led} groups")?;
+    writeln!(text, "  before    a write to each of those groups took {}", times(undisturbed))?;
+    writeln!(text, "  writable  those groups accepted writes again after {}", times(writable))?;
+    writeln!(text, "  away      while the member was unavailable: {}", quiet(away))?;
+    writeln!(
+        text,
+        "  back      the member caught up in all groups after {}; groups it leads: {leads_again}",
+        times(back)
+    )
 }
 
 fn figure(value: Option<f64>, digits: usize) -> String {

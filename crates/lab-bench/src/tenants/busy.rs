@@ -5,10 +5,10 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use kontiki_api::rpc::RangeRequest;
-use kontiki_api::rpc::kv_client::KvClient;
+use kontiki_lab_load::tenants::{Client, Load};
 use kontiki_lab_processes::tenants::{channel, origin, populate};
 
-use super::live::{Load, put};
+use super::live::put;
 use super::members::{Members, names, watch_use};
 use super::report::Report;
 
@@ -26,7 +26,7 @@ pub async fn measure(count: usize, time: Duration, report: &mut Report) -> Resul
     let mut load = Load::default();
     let operations = Arc::new(AtomicU64::new(0));
     for (name, url) in names.iter().zip(urls.iter().cycle()) {
-        let connection = KvClient::with_origin(channel(url), origin(name));
+        let connection = Client::new(channel(url), origin(name));
         for number in 0..CLIENTS_PER_TENANT {
             let mut client = connection.clone();
             let operations = Arc::clone(&operations);

@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use kontiki_api::rpc::compare::{CompareTarget, TargetUnion};
-use kontiki_api::rpc::kv_client::KvClient;
 use kontiki_api::rpc::{Compare, RangeRequest, RequestOp, TxnRequest, request_op::Request};
+use kontiki_lab_load::tenants::Client;
 use kontiki_lab_processes::raw_client::RawClient;
 use kontiki_lab_processes::tenants::{channel, origin, populate};
 use kontiki_sync::Mutex;
@@ -116,7 +116,7 @@ async fn watch(
 
 /// Updates the keys in turn, with the transaction of an API server. Returns only if that fails.
 async fn write(url: String, tenant: String, offset: Duration, seen: Arc<Seen>) -> io::Error {
-    let mut client = KvClient::with_origin(channel(&url), origin(&tenant));
+    let mut client = Client::new(channel(&url), origin(&tenant));
     let mut ticks = tokio::time::interval_at(tokio::time::Instant::now() + offset, WRITE_EVERY);
     let mut revisions = [0; CONNECTIONS];
     let mut key = 0;
@@ -124,7 +124,7 @@ async fn write(url: String, tenant: String, offset: Duration, seen: Arc<Seen>) -
         ticks.tick().await;
         let sent = Instant::now();
         match client.txn(update(key.to_string(), revisions[key])).await {
-            Ok(response) => revisions[key] = response.into_inner().header.unwrap_or_default().revision,
+            Ok(revision) => revisions[key] = revision,
             Err(status) => return io::Error::other(status),
         }
         seen.write_times.lock().push(sent.elapsed());

@@ -1,18 +1,13 @@
 //! The load of an idle Kubernetes cluster, on many tenants and on clusters of etcd.
 
 use std::path::Path;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use futures_util::{StreamExt as _, stream};
-use kontiki_api::rpc::kv_client::KvClient;
-use kontiki_api::rpc::watch_client::WatchClient;
-use kontiki_api::rpc::{PutRequest, WatchCreateRequest, WatchRequest, watch_request::RequestUnion};
+use kontiki_api::rpc::PutRequest;
+use kontiki_lab_load::tenants::{Client, Load};
 use kontiki_lab_processes::tenants::{channel, origin, populate};
-use tokio::task::JoinSet;
-use tonic::Status;
-use tonic::transport::{Channel, Uri};
+use tonic::transport::Uri;
 
 use super::members::{Members, names, watch_use};
 use super::report::Report;
@@ -20,36 +15,6 @@ use super::report::Report;
 const WATCHES: usize = 60;
 const WRITE_EVERY: Duration = Duration::from_millis(500);
 const ETCD_CLUSTERS: usize = 10;
-
-/// Clients that run until they are dropped, or fail.
-#[derive(Default)]
-pub struct Load {
-    pub tasks: JoinSet<Result<(), Status>>,
-    /// Events that have arrived.
-    pub events: Arc<AtomicU64>,
-}
-
-impl Load {
-    /// Watches a key on a stream of its own.
-    pub fn watch(&mut self, channel: &Channel, origin: &Uri, key: String, times: usize) {
-        let (mut client, events) =
-            (WatchClient::with_origin(channel.clone(), origin.clone()), Arc::clone(&self.events));
-        let create = WatchCreateRequest { key: key.into(), ..WatchCreateRequest::default() };
-        let requests = vec![WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) }; times];
-        self.tasks.spawn(async move {
-            let mut responses = client.watch(stream::iter(requests).chain(stream::pending())).await?.into_inner();
-            while let Some(response) = responses.message().await? {
-                events.fetch_add(response.events.len() as u64, Relaxed);
-            }
-            Err(Status::aborted("a watch stream closed"))
-        });
-    }
-
-    /// A failure of any client.
-    pub fn check(&mut self) -> Result<(), String> {
-        self.tasks.try_join_next().map_or(Ok(()), |ended| Err(format!("a client failed: {ended:?}")))
-    }
-}
 
 pub fn put(key: String, bytes: usize) -> PutRequest {
     PutRequest { key: key.into(), value: vec![b'v'; bytes].into(), ..PutRequest::default() }
@@ -84,7 +49,7 @@ async fn measure(
     for (number, (url, origin)) in stores.into_iter().enumerate() {
         let channel = channel(&url);
         (0..WATCHES).for_each(|key| load.watch(&channel, &origin, key.to_string(), 1));
-        let mut client = KvClient::with_origin(channel, origin);
+        let mut client = Client::new(channel, origin);
         // Real clients do not write at the same moment, which would let them share a sync.
         let first = tokio::time::Instant::now() + WRITE_EVERY.mul_f64(number as f64 / count);
         load.tasks.spawn(async move {

@@ -3,14 +3,14 @@
 use std::time::{Duration, Instant};
 
 use kontiki_api::rpc::compare::{CompareResult, CompareTarget, TargetUnion};
-use kontiki_api::rpc::kv_client::KvClient;
 use kontiki_api::rpc::request_op::Request;
 use kontiki_api::rpc::{Compare, RangeRequest, RequestOp, TxnRequest};
+use kontiki_lab_load::tenants::{Client, Load};
 use kontiki_lab_processes::tenants::{channel, origin, populate};
 use tonic::Code;
 use tonic::transport::Channel;
 
-use super::live::{Load, put};
+use super::live::put;
 use super::members::Members;
 use super::report::Report;
 
@@ -37,8 +37,8 @@ pub async fn measure(time: Duration, report: &mut Report) -> Result<(), String> 
     let members = Members::start(None).await?;
     let urls = members.urls();
     populate(&urls[0], &["quiet", "noisy", "costly"].map(str::to_owned)).await?;
-    let mut quiet = KvClient::with_origin(channel(&urls[0]), origin("quiet"));
-    let mut noisy = KvClient::with_origin(channel(&urls[0]), origin("noisy"));
+    let mut quiet = Client::new(channel(&urls[0]), origin("quiet"));
+    let mut noisy = Client::new(channel(&urls[0]), origin("noisy"));
     for key in 0..KEYS {
         noisy.put(put(format!("list/{key}"), 1_024)).await.map_err(|status| status.to_string())?;
     }
@@ -78,7 +78,7 @@ fn put_operation(key: String) -> RequestOp {
 }
 
 async fn write_tiny_keys(channel: &Channel) -> Result<(), tonic::Status> {
-    let mut client = KvClient::with_origin(channel.clone(), origin("costly"));
+    let mut client = Client::new(channel.clone(), origin("costly"));
     for first in (0..TINY_KEYS).step_by(OPERATIONS) {
         let keys = first..TINY_KEYS.min(first + OPERATIONS);
         let success = keys.map(|key| put_operation(key.to_string())).collect();
@@ -87,13 +87,13 @@ async fn write_tiny_keys(channel: &Channel) -> Result<(), tonic::Status> {
     Ok(())
 }
 
-async fn count_keys(client: &mut KvClient<Channel>) -> Result<(), tonic::Status> {
+async fn count_keys(client: &mut Client) -> Result<(), tonic::Status> {
     let revision = (TINY_KEYS / OPERATIONS) as i64;
     let first = RangeRequest { key: "\0".into(), range_end: "\0".into(), limit: 1, revision, ..Default::default() };
-    client.range(first).await.map(drop)
+    client.range(first).await
 }
 
-async fn compare_keys(client: &mut KvClient<Channel>) -> Result<(), tonic::Status> {
+async fn compare_keys(client: &mut Client) -> Result<(), tonic::Status> {
     let compare = Compare {
         key: "\0".into(),
         range_end: "\0".into(),
@@ -123,15 +123,15 @@ fn start(flood: Flood, channel: &Channel) -> Load {
         }
     };
     for number in 0..clients {
-        let mut client = KvClient::with_origin(channel.clone(), origin.clone());
+        let mut client = Client::new(channel.clone(), origin.clone());
         let all = RangeRequest { key: "list/".into(), range_end: "list0".into(), ..RangeRequest::default() };
         load.tasks.spawn(async move {
             loop {
                 match flood {
-                    Flood::Lists => drop(client.range(all.clone()).await?),
+                    Flood::Lists => client.range(all.clone()).await?,
                     Flood::Counts => count_keys(&mut client).await?,
                     Flood::Comparisons => compare_keys(&mut client).await?,
-                    _ => drop(client.put(put(number.to_string(), 1_024)).await?),
+                    _ => client.put(put(number.to_string(), 1_024)).await?,
                 }
             }
         });

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use clap::ValueEnum;
+use futures_util::future::LocalBoxFuture;
 use kontiki_cli::Failure;
 use kontiki_embed::{GroupId, Node, NodeId};
 use kontiki_world::{Damage, Fault as DiskFault, FaultyDisk, Operation, RealDisk};
@@ -13,7 +15,16 @@ use super::counter::Counter;
 use super::quiet::{self, Quiet};
 use super::reach::{self, Reached};
 use super::transfers::gather;
-use crate::args::Fault;
+
+/// How a member fails.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ValueEnum)]
+#[serde(rename_all = "lowercase")]
+pub enum Fault {
+    /// The member exits without transferring leadership, as after `kill -9`
+    Kill,
+    /// The member's disk stalls on every write, while its network connections keep working
+    Disk,
+}
 
 /// The time in which a member had failed, and what came before and after it. All times are in seconds.
 #[derive(Debug, Serialize)]
@@ -34,50 +45,52 @@ pub struct Outage {
 }
 
 /// Lets a member fail, and ends the fault when nobody has used the groups for the time `away`.
-pub async fn measure(
+pub fn measure(
     cluster: &mut Cluster,
     member: NodeId,
     fault: Fault,
     leads_all: bool,
     idle: Duration,
     away: Duration,
-) -> Result<Outage, Failure> {
-    let disk = FaultyDisk::new(Arc::new(RealDisk), 0);
-    if fault == Fault::Disk {
-        if let Some(node) = cluster.take(member) {
-            node.shutdown().await;
+) -> LocalBoxFuture<'_, Result<Outage, Failure>> {
+    Box::pin(async move {
+        let disk = FaultyDisk::new(Arc::new(RealDisk), 0);
+        if fault == Fault::Disk {
+            if let Some(node) = cluster.take(member) {
+                node.shutdown().await;
+            }
+            cluster.restart(member, Some(Arc::new(disk.clone()))).await?;
+            quiet::settle(idle).await;
         }
-        cluster.restart(member, Some(Arc::new(disk.clone()))).await?;
+        let share = if leads_all { cluster.groups } else { cluster.groups.div_ceil(MEMBERS) };
+        gather(cluster, member, share as usize).await;
+        let led = cluster.led_by(member);
+        let undisturbed = reach::measure(&others(cluster, member), &led, None, Instant::now()).await;
         quiet::settle(idle).await;
-    }
-    let share = if leads_all { cluster.groups } else { cluster.groups.div_ceil(MEMBERS) };
-    gather(cluster, member, share as usize).await;
-    let led = cluster.led_by(member);
-    let undisturbed = reach::measure(&others(cluster, member), &led, None, Instant::now()).await;
-    quiet::settle(idle).await;
 
-    let begin = Instant::now();
-    let (ending, hanging) = match fault {
-        // Dropping a node blocks until its threads have ended.
-        Fault::Kill => (cluster.take(member).map(|node| tokio::task::spawn_blocking(move || drop(node))), None),
-        Fault::Disk => (None, Some(Hanging::begin(disk))),
-    };
-    let writable = reach::measure(&others(cluster, member), &led, Some(member), begin).await;
-    quiet::settle(idle).await;
-    let away = quiet::measure(cluster, away).await;
+        let begin = Instant::now();
+        let (ending, hanging) = match fault {
+            // Dropping a node blocks until its threads have ended.
+            Fault::Kill => (cluster.take(member).map(|node| tokio::task::spawn_blocking(move || drop(node))), None),
+            Fault::Disk => (None, Some(Hanging::begin(disk))),
+        };
+        let writable = reach::measure(&others(cluster, member), &led, Some(member), begin).await;
+        quiet::settle(idle).await;
+        let away = quiet::measure(cluster, away).await;
 
-    let begin = Instant::now();
-    drop(hanging);
-    if let Some(ending) = ending {
-        ending.await.map_err(|error| Failure::error(error.to_string()))?;
-        cluster.restart(member, None).await?;
-    }
-    let all: Vec<GroupId> = cluster.ids().collect();
-    let returned: Vec<_> = cluster.nodes.iter().filter(|node| node.id() == member).collect();
-    let back = reach::measure(&returned, &all, None, begin).await;
-    quiet::settle(idle).await;
-    let leads_again = cluster.led_by(member).len();
-    Ok(Outage { fault, led: led.len(), undisturbed, writable, away, back, leads_again })
+        let begin = Instant::now();
+        drop(hanging);
+        if let Some(ending) = ending {
+            ending.await.map_err(|error| Failure::error(error.to_string()))?;
+            cluster.restart(member, None).await?;
+        }
+        let all: Vec<GroupId> = cluster.ids().collect();
+        let returned: Vec<_> = cluster.nodes.iter().filter(|node| node.id() == member).collect();
+        let back = reach::measure(&returned, &all, None, begin).await;
+        quiet::settle(idle).await;
+        let leads_again = cluster.led_by(member).len();
+        Ok(Outage { fault, led: led.len(), undisturbed, writable, away, back, leads_again })
+    })
 }
 
 fn others(cluster: &Cluster, member: NodeId) -> Vec<&Node<Counter>> {

@@ -3,10 +3,11 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use futures_util::future::LocalBoxFuture;
 use futures_util::future::try_join_all;
 use kontiki_shards::{Client, Error, Operation, Placement, Raw, RawPut, Request, Response, Space, Span, StoreId};
 
-use super::report::{Scan, Timestamps};
+use super::results::{Scan, Timestamps};
 
 /// Numbers of clients, and of timestamps in each request. A client of TiKV has one request in progress, and asks for as
 /// many timestamps as its callers have wanted since the last one.
@@ -15,19 +16,21 @@ const BATCHES: [(usize, u32); 3] = [(1, 1), (1, 256), (8, 256)];
 const PAGE: (usize, usize) = (1 << 20, 1_000);
 
 /// Asks the leader of placement for timestamps, for so long with each size of requests.
-pub async fn timestamps(client: &Client, time: Duration) -> Result<Vec<Timestamps>, Error> {
-    let mut results = Vec::new();
-    for (clients, at_once) in BATCHES {
-        let Response::Cluster(status) = client.call(Request::Placement(Placement::Cluster)).await? else {
-            return Err(unexpected());
-        };
-        let (leader, begin) = (status.placement.leader.unwrap_or(status.store), Instant::now());
-        let requests = try_join_all((0..clients).map(|_| ask(client, leader, at_once, begin + time))).await?;
-        let requests_per_second = requests.iter().sum::<u64>() as f64 / begin.elapsed().as_secs_f64();
-        let per_second = requests_per_second * f64::from(at_once);
-        results.push(Timestamps { clients, at_once, requests_per_second, per_second });
-    }
-    Ok(results)
+pub fn timestamps(client: &Client, time: Duration) -> LocalBoxFuture<'_, Result<Vec<Timestamps>, Error>> {
+    Box::pin(async move {
+        let mut results = Vec::new();
+        for (clients, at_once) in BATCHES {
+            let Response::Cluster(status) = client.call(Request::Placement(Placement::Cluster)).await? else {
+                return Err(unexpected());
+            };
+            let (leader, begin) = (status.placement.leader.unwrap_or(status.store), Instant::now());
+            let requests = try_join_all((0..clients).map(|_| ask(client, leader, at_once, begin + time))).await?;
+            let requests_per_second = requests.iter().sum::<u64>() as f64 / begin.elapsed().as_secs_f64();
+            let per_second = requests_per_second * f64::from(at_once);
+            results.push(Timestamps { clients, at_once, requests_per_second, per_second });
+        }
+        Ok(results)
+    })
 }
 
 /// Returns the number of requests.
@@ -44,28 +47,36 @@ async fn ask(client: &Client, leader: StoreId, at_once: u32, until: Instant) -> 
 }
 
 /// Writes so many rows. Then one client reads them all in order, again and again for so long.
-pub async fn scan(client: &Client, prefix: &str, rows: u64, value: &Bytes, time: Duration) -> Result<Scan, Error> {
-    let page = (PAGE.0 / value.len()).clamp(1, PAGE.1);
-    let mut written = 0;
-    while written < rows {
-        let keys = (written..rows).take(page).map(|row| Bytes::from(format!("{prefix}{row:010}")));
-        written += put(client, &keys.collect::<Vec<_>>(), value).await? as u64;
-    }
-    let (raw, begin, mut read) = (client.raw(Space::Encoded), Instant::now(), 0);
-    while read == 0 || begin.elapsed() < time {
-        let (mut rest, mut found) = (span(prefix), 0);
-        loop {
-            let pairs = raw.scan(rest.clone(), page as u32).await?;
-            let Some((last, _)) = pairs.last() else { break };
-            rest.start = [last, &b"\0"[..]].concat().into();
-            found += pairs.len() as u64;
+pub fn scan<'a>(
+    client: &'a Client,
+    prefix: &'a str,
+    rows: u64,
+    value: &'a Bytes,
+    time: Duration,
+) -> LocalBoxFuture<'a, Result<Scan, Error>> {
+    Box::pin(async move {
+        let page = (PAGE.0 / value.len()).clamp(1, PAGE.1);
+        let mut written = 0;
+        while written < rows {
+            let keys = (written..rows).take(page).map(|row| Bytes::from(format!("{prefix}{row:010}")));
+            written += put(client, &keys.collect::<Vec<_>>(), value).await? as u64;
         }
-        if found != rows {
-            return Err(Error::Invalid(format!("{rows} rows were written, but {found} were found")));
+        let (raw, begin, mut read) = (client.raw(Space::Encoded), Instant::now(), 0);
+        while read == 0 || begin.elapsed() < time {
+            let (mut rest, mut found) = (span(prefix), 0);
+            loop {
+                let pairs = raw.scan(rest.clone(), page as u32).await?;
+                let Some((last, _)) = pairs.last() else { break };
+                rest.start = [last, &b"\0"[..]].concat().into();
+                found += pairs.len() as u64;
+            }
+            if found != rows {
+                return Err(Error::Invalid(format!("{rows} rows were written, but {found} were found")));
+            }
+            read += found;
         }
-        read += found;
-    }
-    Ok(Scan { rows, value_bytes: value.len(), page, rows_per_second: read as f64 / begin.elapsed().as_secs_f64() })
+        Ok(Scan { rows, value_bytes: value.len(), page, rows_per_second: read as f64 / begin.elapsed().as_secs_f64() })
+    })
 }
 
 /// Writes those of the sorted keys that are in the same range as the first one, and returns their number.

@@ -2,6 +2,7 @@
 
 use std::time::Instant;
 
+use futures_util::future::LocalBoxFuture;
 use kontiki_embed::{GroupId, NodeId};
 use serde::Serialize;
 use tokio::task::JoinSet;
@@ -22,14 +23,16 @@ pub struct Transfers {
 }
 
 /// Hands all groups of a member to the others, and those that have gone back to it.
-pub async fn measure(cluster: &Cluster, member: NodeId) -> Transfers {
-    let others: Vec<NodeId> = (1..=MEMBERS).map(NodeId).filter(|id| *id != member).collect();
-    let led = cluster.led_by(member);
-    let begin = Instant::now();
-    let gone = hand_over(cluster, led.iter().copied().zip(others.iter().copied().cycle())).await;
-    let back = hand_over(cluster, gone.iter().map(|id| (*id, member))).await;
-    let (seconds, transfers) = (begin.elapsed().as_secs_f64(), gone.len() + back.len());
-    Transfers { transfers, failed: led.len() - back.len(), seconds, per_second: transfers as f64 / seconds }
+pub fn measure(cluster: &Cluster, member: NodeId) -> LocalBoxFuture<'_, Transfers> {
+    Box::pin(async move {
+        let others: Vec<NodeId> = (1..=MEMBERS).map(NodeId).filter(|id| *id != member).collect();
+        let led = cluster.led_by(member);
+        let begin = Instant::now();
+        let gone = hand_over(cluster, led.iter().copied().zip(others.iter().copied().cycle())).await;
+        let back = hand_over(cluster, gone.iter().map(|id| (*id, member))).await;
+        let (seconds, transfers) = (begin.elapsed().as_secs_f64(), gone.len() + back.len());
+        Transfers { transfers, failed: led.len() - back.len(), seconds, per_second: transfers as f64 / seconds }
+    })
 }
 
 /// Lets a member lead so many groups, if it leads fewer.

@@ -15,11 +15,11 @@ use kontiki_etcd_client::trouble::describe;
 use kontiki_etcd_client::{Connection, Link};
 use tonic::Status;
 
-use super::args::Operation;
 use super::keys::KeySpace;
 use super::pace::Turn;
 use super::stamp::Stamps;
 use super::tally::Kind;
+use crate::Operation;
 
 /// Seconds until a lease expires if the run ends before it is revoked.
 const TTL: i64 = 60;

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use futures_util::future::LocalBoxFuture;
 use kontiki_embed::{Group, GroupId, Node, NodeId, Term};
 use serde::Serialize;
 use tokio::task::JoinSet;
@@ -38,47 +39,49 @@ struct Client {
 ///
 /// A command that was sent to a leader that has just failed may never be answered. So when a member learns of a new leader,
 /// the clients of the group try again, as real ones do after a timeout.
-pub async fn measure(
-    members: &[&Node<Counter>],
-    groups: &[GroupId],
+pub fn measure<'a>(
+    members: &'a [&Node<Counter>],
+    groups: &'a [GroupId],
     failed: Option<NodeId>,
     begin: Instant,
-) -> Reached {
-    let client =
-        |(id, member): (&GroupId, &&Node<Counter>)| Client { group: member.group(*id), asked: None, reached: None };
-    let mut clients: Vec<Client> = groups.iter().zip(members.iter().cycle()).map(client).collect();
-    let (mut attempts, mut left) = (JoinSet::new(), clients.len());
-    let mut look = tokio::time::interval(LOOK_AGAIN);
-    look.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    while left > 0 && begin.elapsed() < TIMEOUT {
-        tokio::select! {
-            Some(Ok((place, result, is_led))) = attempts.join_next() => {
-                let client: &mut Client = &mut clients[place];
-                match result {
-                    Ok(time) if client.reached.is_none() && is_led => {
-                        (client.reached, left) = (Some(time), left - 1);
+) -> LocalBoxFuture<'a, Reached> {
+    Box::pin(async move {
+        let client =
+            |(id, member): (&GroupId, &&Node<Counter>)| Client { group: member.group(*id), asked: None, reached: None };
+        let mut clients: Vec<Client> = groups.iter().zip(members.iter().cycle()).map(client).collect();
+        let (mut attempts, mut left) = (JoinSet::new(), clients.len());
+        let mut look = tokio::time::interval(LOOK_AGAIN);
+        look.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        while left > 0 && begin.elapsed() < TIMEOUT {
+            tokio::select! {
+                Some(Ok((place, result, is_led))) = attempts.join_next() => {
+                    let client: &mut Client = &mut clients[place];
+                    match result {
+                        Ok(time) if client.reached.is_none() && is_led => {
+                            (client.reached, left) = (Some(time), left - 1);
+                        }
+                        Ok(_) => {}
+                        Err(_) => client.asked = None,
                     }
-                    Ok(_) => {}
-                    Err(_) => client.asked = None,
                 }
-            }
-            _ = look.tick() => {
-                for (place, client) in clients.iter_mut().enumerate() {
-                    if !client.is_due() {
-                        continue;
+                _ = look.tick() => {
+                    for (place, client) in clients.iter_mut().enumerate() {
+                        if !client.is_due() {
+                            continue;
+                        }
+                        let group = client.group.clone();
+                        attempts.spawn(async move {
+                            let result = group.propose(b"reached").await;
+                            let time = begin.elapsed();
+                            let is_led = failed.is_none() || group.status().is_ok_and(|status| status.leader != failed);
+                            (place, result.map(|_| time), is_led)
+                        });
                     }
-                    let group = client.group.clone();
-                    attempts.spawn(async move {
-                        let result = group.propose(b"reached").await;
-                        let time = begin.elapsed();
-                        let is_led = failed.is_none() || group.status().is_ok_and(|status| status.leader != failed);
-                        (place, result.map(|_| time), is_led)
-                    });
                 }
             }
         }
-    }
-    Reached::of(clients.iter().filter_map(|client| client.reached).collect(), clients.len())
+        Reached::of(clients.iter().filter_map(|client| client.reached).collect(), clients.len())
+    })
 }
 
 impl Client {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
+use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, stream};
 use kontiki_api::rpc::watch_request::RequestUnion;
 use kontiki_api::rpc::{WatchCreateRequest, WatchRequest, WatchResponse};
@@ -29,30 +30,33 @@ pub struct Watchers {
 
 impl Watchers {
     /// Starts the watchers, spread over the connections. Returns when all of them are watching.
-    pub async fn start(
+    pub fn start<'a>(
         count: usize,
-        connections: &[Arc<Connection>],
-        work: &Arc<Work>,
-        board: &Arc<Board>,
+        connections: &'a [Arc<Connection>],
+        work: &'a Arc<Work>,
+        board: &'a Arc<Board>,
         time_limit: Duration,
-    ) -> Result<Watchers, String> {
-        let (received, ended) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicUsize::new(0)));
-        let mut tasks = JoinSet::new();
-        for number in 0..count {
-            let connection = Arc::clone(&connections[number % connections.len()]);
-            let opened = timeout(time_limit, open(&connection, work)).await;
-            let opened = opened.map_err(|_| format!("watcher {number}: no response from {}", connection.endpoint))?;
-            let events = opened.map_err(|status| {
-                format!("watcher {number} cannot create its watch: {}", describe(&status, &connection.endpoint))
-            })?;
-            let watcher = Watcher { number, work: Arc::clone(work), board: Arc::clone(board) };
-            let (received, ended) = (Arc::clone(&received), Arc::clone(&ended));
-            tasks.spawn(async move {
-                watcher.count(events, &received, connection).await;
-                ended.fetch_add(1, Relaxed);
-            });
-        }
-        Ok(Watchers { received, ended, _tasks: tasks })
+    ) -> BoxFuture<'a, Result<Watchers, String>> {
+        Box::pin(async move {
+            let (received, ended) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicUsize::new(0)));
+            let mut tasks = JoinSet::new();
+            for number in 0..count {
+                let connection = Arc::clone(&connections[number % connections.len()]);
+                let opened = timeout(time_limit, open(&connection, work)).await;
+                let opened =
+                    opened.map_err(|_| format!("watcher {number}: no response from {}", connection.endpoint))?;
+                let events = opened.map_err(|status| {
+                    format!("watcher {number} cannot create its watch: {}", describe(&status, &connection.endpoint))
+                })?;
+                let watcher = Watcher { number, work: Arc::clone(work), board: Arc::clone(board) };
+                let (received, ended) = (Arc::clone(&received), Arc::clone(&ended));
+                tasks.spawn(async move {
+                    watcher.count(events, &received, connection).await;
+                    ended.fetch_add(1, Relaxed);
+                });
+            }
+            Ok(Watchers { received, ended, _tasks: tasks })
+        })
     }
 
     /// Waits until this number of events has arrived, including those of the warm-up, but only for a few seconds.

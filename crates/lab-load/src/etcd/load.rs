@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures_util::future::BoxFuture;
 use kontiki_sync::{Mutex, MutexGuard};
 use tokio::time::{sleep, timeout};
 
-use super::operate::Operate;
+use super::operate::{Client, Operate};
 use super::pace::Pace;
 use super::tally::{Finished, Kind, Latencies, Tally, latencies, merge};
 
@@ -59,7 +60,17 @@ impl Board {
 }
 
 /// Runs one client until there are no more turns. An operation without a response within `time_limit` has failed.
-pub async fn work(mut client: impl Operate, number: usize, pace: Arc<Pace>, board: Arc<Board>, time_limit: Duration) {
+pub fn run_client(
+    client: Client,
+    number: usize,
+    pace: Arc<Pace>,
+    board: Arc<Board>,
+    time_limit: Duration,
+) -> BoxFuture<'static, ()> {
+    Box::pin(work(client, number, pace, board, time_limit))
+}
+
+async fn work(mut client: impl Operate, number: usize, pace: Arc<Pace>, board: Arc<Board>, time_limit: Duration) {
     while let Some(turn) = pace.next().await {
         let sent = Instant::now();
         let since = turn.due.unwrap_or(sent);
@@ -80,9 +91,9 @@ pub async fn work(mut client: impl Operate, number: usize, pace: Arc<Pace>, boar
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-    use crate::arrivals::{Arrivals, Spacing};
-    use crate::operate::Done;
-    use crate::pace::{Closed, Limits, Open, Turn};
+    use crate::etcd::arrivals::{Arrivals, Spacing};
+    use crate::etcd::operate::Done;
+    use crate::etcd::pace::{Closed, Limits, Open, Turn};
 
     /// A server that answers after a moment, but for one operation that takes long.
     struct Stalling(u32);

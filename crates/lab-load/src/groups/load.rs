@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures_util::future::LocalBoxFuture;
 use kontiki_cli::Failure;
 use kontiki_embed::GroupId;
 use serde::Serialize;
@@ -55,17 +56,23 @@ struct Sum {
 
 impl Load {
     /// Measures each of these numbers of groups.
-    pub async fn measure(self, cluster: &Cluster, numbers: &[u64]) -> Result<Vec<Active>, Failure> {
-        let start = |groups: &u64| Sum { groups: *groups, seconds: 0.0, operations: 0, cpu_seconds: Some(0.0) };
-        let mut sums: Vec<Sum> = numbers.iter().map(start).collect();
-        let turns = if sums.len() == 1 { 1 } else { TURNS };
-        for _ in 0..turns {
-            for sum in &mut sums {
-                self.write(cluster, self.time / turns, sum).await?;
+    pub fn measure<'a>(
+        self,
+        cluster: &'a Cluster,
+        numbers: &'a [u64],
+    ) -> LocalBoxFuture<'a, Result<Vec<Active>, Failure>> {
+        Box::pin(async move {
+            let start = |groups: &u64| Sum { groups: *groups, seconds: 0.0, operations: 0, cpu_seconds: Some(0.0) };
+            let mut sums: Vec<Sum> = numbers.iter().map(start).collect();
+            let turns = if sums.len() == 1 { 1 } else { TURNS };
+            for _ in 0..turns {
+                for sum in &mut sums {
+                    self.write(cluster, self.time / turns, sum).await?;
+                }
             }
-        }
-        let one = sums.iter().find(|sum| sum.groups == 1).map(Sum::per_second);
-        Ok(sums.iter().map(|sum| self.active(sum, one)).collect())
+            let one = sums.iter().find(|sum| sum.groups == 1).map(Sum::per_second);
+            Ok(sums.iter().map(|sum| self.active(sum, one)).collect())
+        })
     }
 
     fn active(self, sum: &Sum, one: Option<f64>) -> Active {

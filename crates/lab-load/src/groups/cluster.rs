@@ -4,6 +4,7 @@ use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures_util::future::LocalBoxFuture;
 use futures_util::future::{join_all, try_join_all};
 use kontiki_cli::Failure;
 use kontiki_embed::{Builder, GroupId, Node, NodeId, StartError};
@@ -33,31 +34,35 @@ pub struct Cluster {
 
 impl Cluster {
     /// Starts all members at the same time.
-    pub async fn start(groups: u64) -> Result<Cluster, Failure> {
-        let dir =
-            tempfile::tempdir().map_err(|error| Failure::io(format!("cannot create a data directory: {error}")))?;
-        let mut addresses = Vec::new();
-        for _ in 0..MEMBERS {
-            // The port is free again when the member binds it.
-            let port = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr());
-            addresses.push(
-                port.map_err(|error| Failure::io(format!("cannot find a free port on 127.0.0.1: {error}")))?
-                    .to_string(),
-            );
-        }
-        let mut cluster = Cluster { nodes: Vec::new(), groups, addresses, dir };
-        cluster.start_all().await?;
-        Ok(cluster)
+    pub fn start(groups: u64) -> LocalBoxFuture<'static, Result<Cluster, Failure>> {
+        Box::pin(async move {
+            let dir =
+                tempfile::tempdir().map_err(|error| Failure::io(format!("cannot create a data directory: {error}")))?;
+            let mut addresses = Vec::new();
+            for _ in 0..MEMBERS {
+                // The port is free again when the member binds it.
+                let port = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr());
+                addresses.push(
+                    port.map_err(|error| Failure::io(format!("cannot find a free port on 127.0.0.1: {error}")))?
+                        .to_string(),
+                );
+            }
+            let mut cluster = Cluster { nodes: Vec::new(), groups, addresses, dir };
+            cluster.start_all().await?;
+            Ok(cluster)
+        })
     }
 
     /// Ends all members without a word, and starts them again. Returns the seconds from then until all groups have a leader.
-    pub async fn restart_all(&mut self) -> Result<f64, Failure> {
-        let nodes = std::mem::take(&mut self.nodes).into_iter();
-        join_all(nodes.map(|node| tokio::task::spawn_blocking(move || drop(node)))).await;
-        let begin = Instant::now();
-        self.start_all().await?;
-        self.elect().await?;
-        Ok(begin.elapsed().as_secs_f64())
+    pub fn restart_all(&mut self) -> LocalBoxFuture<'_, Result<f64, Failure>> {
+        Box::pin(async move {
+            let nodes = std::mem::take(&mut self.nodes).into_iter();
+            join_all(nodes.map(|node| tokio::task::spawn_blocking(move || drop(node)))).await;
+            let begin = Instant::now();
+            self.start_all().await?;
+            self.elect().await?;
+            Ok(begin.elapsed().as_secs_f64())
+        })
     }
 
     async fn start_all(&mut self) -> Result<(), Failure> {
@@ -98,25 +103,29 @@ impl Cluster {
     }
 
     /// Waits until every group has a leader.
-    pub async fn elect(&self) -> Result<(), Failure> {
-        let begin = Instant::now();
-        // Looking at all groups again and again would take the processor from them.
-        let mut waiting = self.ids().peekable();
-        loop {
-            while waiting.next_if(|id| self.leader(*id).is_some()).is_some() {}
-            if waiting.peek().is_none() {
-                return Ok(());
+    pub fn elect(&self) -> LocalBoxFuture<'_, Result<(), Failure>> {
+        Box::pin(async move {
+            let begin = Instant::now();
+            // Looking at all groups again and again would take the processor from them.
+            let mut waiting = self.ids().peekable();
+            loop {
+                while waiting.next_if(|id| self.leader(*id).is_some()).is_some() {}
+                if waiting.peek().is_none() {
+                    return Ok(());
+                }
+                if begin.elapsed() > TIMEOUT {
+                    let left = waiting.filter(|id| self.leader(*id).is_none()).count();
+                    return Err(Failure::error(format!(
+                        "{left} of {} groups have no leader after {TIMEOUT:?}",
+                        self.groups
+                    ))
+                    .advising(Some(
+                        "this machine is too slow for this many groups; use a smaller --groups".to_owned(),
+                    )));
+                }
+                tokio::time::sleep(LOOK_AGAIN).await;
             }
-            if begin.elapsed() > TIMEOUT {
-                let left = waiting.filter(|id| self.leader(*id).is_none()).count();
-                return Err(Failure::error(format!(
-                    "{left} of {} groups have no leader after {TIMEOUT:?}",
-                    self.groups
-                ))
-                .advising(Some("this machine is too slow for this many groups; use a smaller --groups".to_owned())));
-            }
-            tokio::time::sleep(LOOK_AGAIN).await;
-        }
+        })
     }
 
     /// All groups.
