@@ -37,6 +37,8 @@ pub struct Metrics {
     pub lost_durable_data: bool,
     /// Number of leader changes in all groups since the node started.
     pub leader_changes: u64,
+    /// Number of errors and panics in leader tasks since the node started. Alert if it keeps growing.
+    pub leader_task_failures: u64,
     /// Number of log writes, each with a sync, since the node started.
     pub log_writes: u64,
     /// Total duration of those log writes.
@@ -65,6 +67,7 @@ impl Metrics {
             log_bytes: timings.log_bytes.load(Relaxed),
             lost_durable_data: common.broken_promise.get().is_some(),
             leader_changes: common.leader_changes.load(Relaxed),
+            leader_task_failures: common.leader_task_failures.load(Relaxed),
             log_writes: writes.counts.iter().sum(),
             log_write_time: Duration::from_secs_f64(writes.sum),
             ..Metrics::default()
@@ -109,6 +112,7 @@ impl Metrics {
         ];
         let counters = [
             ("leader_changes_total", self.leader_changes as f64),
+            ("leader_task_failures_total", self.leader_task_failures as f64),
             ("log_writes_total", self.log_writes as f64),
             ("log_write_seconds_total", self.log_write_time.as_secs_f64()),
         ];

@@ -17,3 +17,12 @@ pub fn catch<T>(
         Err(Panic(text.unwrap_or("no message").to_owned()).into())
     })
 }
+
+/// The same for a future.
+#[cfg(feature = "serde")]
+pub async fn catch_async<T>(
+    future: impl Future<Output = Result<T, Box<dyn Error + Send + Sync>>>,
+) -> Result<T, Box<dyn Error + Send + Sync>> {
+    let mut future = std::pin::pin!(future);
+    std::future::poll_fn(|context| catch(|| Ok(future.as_mut().poll(context)))?).await
+}

@@ -7,10 +7,12 @@ mod builder;
 pub(crate) mod erased;
 mod group;
 mod leader;
+mod leader_task;
 mod machine;
 mod node;
 mod operations;
 mod reply;
+mod retry;
 mod session;
 #[cfg(feature = "simulator")]
 mod simulation;

@@ -7,12 +7,14 @@ mod cancellation;
 mod cluster;
 #[path = "../../../testing/copy.rs"]
 mod copy;
+mod digests;
 mod durable;
 mod encodings;
 mod examples;
 mod failures;
 mod groups;
 mod journal;
+mod leader_tasks;
 mod lock_service;
 mod one_node;
 mod operating;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use kontiki_embed::typed::*;
 
 use crate::journal::*;
-use crate::support::{GROUP, Gate};
+use crate::support::{GROUP, Gate, soon};
 
 const BRIEF: Duration = Duration::from_millis(100);
 
@@ -77,5 +77,40 @@ async fn members_with_different_session_limits_evict_the_same_sessions() {
         assert_eq!(group.propose_once(ids[0], 1, word("a")).await, Err(CallError::SessionExpired.into()));
         group.propose_once(ids[2], 1, word("b")).await.unwrap();
         assert_eq!(words(&group).await, ["b"]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_retry_loops_outlast_timeouts_and_stop_at_a_rejection() {
+    let dir = tempfile::tempdir().unwrap();
+    let (key, gate) = Gate::new();
+    let node = start_with(builder(dir.path(), 1), "pay", move || gate.pass()).await;
+    let group = node.group(GROUP).with_timeout(BRIEF);
+    let mut session = soon(group.retry(|| group.open_session())).await.unwrap();
+    let paying = tokio::spawn(async move { (session.execute(word("pay")).await, session.execute(word("")).await) });
+    tokio::time::sleep(5 * BRIEF).await;
+    assert!(!paying.is_finished());
+    drop(key);
+    let (paid, rejected) = soon(paying).await.unwrap();
+    assert_eq!(paid.unwrap().output.word, "pay");
+    assert_eq!(rejected, Err(ProposeError::Rejected(EmptyWord)));
+    let reading = tokio::spawn(async move { group.retry(|| group.read(Journal::words)).await });
+    assert_eq!(soon(reading).await.unwrap().unwrap(), ["pay"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_error_of_a_retry_loop_covers_all_attempts() {
+    use CallError::*;
+    let dir = tempfile::tempdir().unwrap();
+    let node = start(builder(dir.path(), 1)).await;
+    for (errors, expected) in [
+        (vec![Unavailable, Overloaded, Stopped], Stopped),
+        (vec![Unresolved, Overloaded, Stopped], Unknown),
+        (vec![Unresolved, Cancelled { serial: 1 }], Cancelled { serial: 1 }),
+        (vec![Unknown], Unknown),
+    ] {
+        let mut errors = errors.into_iter();
+        let call = || std::future::ready(Err::<(), _>(errors.next().unwrap()));
+        assert_eq!(node.group(GROUP).retry(call).await, Err(expected));
     }
 }

@@ -100,6 +100,7 @@ pub struct Common<M> {
     pub changes: Waiting<ChangeOutcome>,
     pub remote_changes: Changes,
     pub leader_changes: AtomicU64,
+    pub leader_task_failures: AtomicU64,
     /// Set if a durable state machine has come back with less than it had reported as durable.
     pub broken_promise: OnceLock<String>,
 }
@@ -131,6 +132,7 @@ impl<M> Common<M> {
             changes: Waiting::new(entropy.draw()),
             remote_changes: Changes::default(),
             leader_changes: AtomicU64::new(0),
+            leader_task_failures: AtomicU64::new(0),
             broken_promise: OnceLock::new(),
             entropy,
         }

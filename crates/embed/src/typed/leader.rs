@@ -6,7 +6,6 @@ use std::time::Duration;
 use bytes::Buf;
 use kontiki_raft::{Index, Term};
 
-use crate::batch::Failure;
 use crate::call_error::CallError;
 use crate::calls::TIMEOUT_MAX;
 use crate::entry::{Condition, Request};
@@ -108,49 +107,8 @@ impl<M: StateMachine> Leader<M> {
     }
 }
 
-/// # Leader tasks
+/// # Leadership
 impl<M: StateMachine> Group<M> {
-    /// Runs `task` whenever this member is the leader. Spawn the returned future on every member.
-    ///
-    /// The task starts once the local state has all commands of earlier leaders, and is dropped when the leadership
-    /// ends. If it returns `Ok`, it runs again in this member's next term. If it fails, the error is logged, and the task
-    /// restarts after an election timeout.
-    ///
-    /// The future has no timeout. It returns only when the node stops, or its replica fails or is deleted.
-    pub fn run_as_leader<T, F>(&self, mut task: T) -> impl Future<Output = CallError> + use<M, T, F>
-    where
-        T: FnMut(Leader<M>) -> F,
-        F: Future<Output = Result<(), Failure>>,
-    {
-        let group = self.clone();
-        async move {
-            let context = &group.caller.context;
-            loop {
-                let leader = match group.leadership().await {
-                    Ok(leader) => leader,
-                    // The member may be added again, and a split brain may be resolved.
-                    Err(CallError::NotMember { .. } | CallError::SplitBrain(_)) if !context.has_stopped() => {
-                        context.pause(context.settings.election_timeout).await;
-                        continue;
-                    }
-                    Err(error) => return error,
-                };
-                let failure = tokio::select! {
-                    biased; // a deposed task takes no further step, and simulations stay deterministic
-                    () = leader.deposed() => continue,
-                    result = task(leader.clone()) => result.err(),
-                };
-                match failure {
-                    None => leader.deposed().await,
-                    Some(error) => {
-                        tracing::warn!(group = group.id().0, %error, "a leader task has failed, and will be restarted");
-                        context.pause(context.settings.election_timeout).await;
-                    }
-                }
-            }
-        }
-    }
-
     /// Waits, without a timeout, until this member is the leader and has applied all commands of earlier leaders. Most
     /// applications use [`Group::run_as_leader`] instead.
     ///

@@ -12,21 +12,11 @@ use crate::sessions::{CANCELLED_RESULT, SessionId};
 use crate::typed::group::{Group, timed};
 use crate::typed::machine::StateMachine;
 use crate::typed::reply::{ProposeError, ProposeResult, Reply, decode_result, encode_command};
+use crate::typed::retry::after_attempt;
 
 /// Executes commands one at a time, each at most once however often you retry it. Created by [`Group::open_session`].
 ///
-/// ```
-/// # use std::time::Duration;
-/// # use kontiki_embed::typed::{ProposeResult, Session, StateMachine};
-/// # async fn pay<M: StateMachine<Command: Clone>>(session: &mut Session<M>, payment: M::Command) -> ProposeResult<M> {
-/// loop {
-///     match session.propose(payment.clone()).await {
-///         Err(error) if error.is_retryable() => tokio::time::sleep(Duration::from_millis(100)).await,
-///         result => return result,
-///     }
-/// }
-/// # }
-/// ```
+/// [`Session::execute`] retries until it knows the outcome. [`Session::propose`] returns at the timeout instead.
 ///
 /// To run commands concurrently, open a session for each task. A group keeps a [limited](crate::Limits::sessions) number
 /// of sessions, and up to 32 MiB of their last results.
@@ -65,23 +55,42 @@ impl<M: StateMachine> Session<M> {
     /// was executed and this command differs from it; `resolve` then returns the result of that attempt.
     pub async fn propose(&mut self, command: M::Command) -> ProposeResult<M> {
         let command = encode_command::<M>(&command)?;
+        decode_result::<M>(&self.attempt(&command).await?)
+    }
+
+    /// Executes a command exactly once. It repeats [`Session::propose`], without a timeout, for as long as the error is
+    /// retryable. If you cancel this call, call [`Session::resolve`] before you send another command.
+    ///
+    /// # Errors
+    /// The state machine's rejection, or a [`CallError`] that is not retryable.
+    pub async fn execute(&mut self, command: M::Command) -> ProposeResult<M> {
+        let command = encode_command::<M>(&command)?;
+        loop {
+            match self.attempt(&command).await {
+                Ok(result) => return decode_result::<M>(&result),
+                Err(error) => self.group.caller.pause_if_retryable(error).await?,
+            }
+        }
+    }
+
+    async fn attempt(&mut self, command: &[u8]) -> Result<Bytes, CallError> {
         loop {
             // The flag is set before the first wait, so it also covers a cancelled call.
             let is_retry = std::mem::replace(&mut self.is_unresolved, true);
             if !is_retry {
                 self.serial += 1;
             }
-            match self.group.send_once(self.id, self.serial, &command).await {
+            match self.group.send_once(self.id, self.serial, command).await {
                 Ok(result) => {
                     self.is_unresolved = false;
-                    return decode_result::<M>(&result);
+                    return Ok(result);
                 }
                 // An interrupted `resolve` has used up the number, so no attempt was executed.
                 Err(CallError::Cancelled { .. }) => self.is_unresolved = false,
-                Err(error) if is_retry || error.may_have_taken_effect() => return Err(after_attempt(error).into()),
+                Err(error) if is_retry || error.may_have_taken_effect() => return Err(after_attempt(error)),
                 Err(error) => {
                     self.is_unresolved = false;
-                    return Err(error.into());
+                    return Err(error);
                 }
             }
         }
@@ -115,17 +124,6 @@ impl<M: StateMachine> Session<M> {
     /// If the group is unavailable. The session is then evicted eventually.
     pub async fn close(self) -> Result<(), CallError> {
         self.group.close_session(self.id).await
-    }
-}
-
-/// Once an attempt may have been executed, no later error may claim that the command has had no effect.
-fn after_attempt(error: CallError) -> CallError {
-    if error.may_have_taken_effect() {
-        error
-    } else if error.is_retryable() {
-        CallError::Unresolved
-    } else {
-        CallError::Unknown
     }
 }
 

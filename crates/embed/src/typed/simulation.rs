@@ -77,7 +77,7 @@ impl<M: StateMachine> Simulation<M> {
     }
 
     /// Passes `task` to [`Group::run_as_leader`] whenever a member starts. As in production, an error restarts the task,
-    /// so it does not fail the test. The task must stop proposing once the clients have finished.
+    /// so it does not fail the test. A panic does. The task must stop proposing once the clients have finished.
     #[must_use]
     pub fn leader_task<F>(mut self, task: impl Fn(Leader<M>) -> F + Send + Sync + 'static) -> Simulation<M>
     where
@@ -86,7 +86,7 @@ impl<M: StateMachine> Simulation<M> {
         let task = Arc::new(task);
         self.erased.tasks.push(Arc::new(move |caller| {
             let task = Arc::clone(&task);
-            let running = Group::<M>::new(caller).run_as_leader(move |leader| task(leader));
+            let running = Group::<M>::new(caller).supervise(move |leader| task(leader));
             Box::pin(async move { drop(running.await) })
         }));
         self
