@@ -10,6 +10,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use kontiki_code_size::CollectTree;
 use kontiki_raft::{Index, NodeId};
 use kontiki_sync::Mutex;
 use kontiki_tls::Connector;
@@ -45,7 +46,7 @@ fn decode(bytes: &[u8]) -> Book {
     let entry = |line: &str| {
         line.split_once(' ').and_then(|(id, address)| Some((NodeId(id.parse().ok()?), address.to_owned())))
     };
-    String::from_utf8_lossy(bytes).lines().filter_map(entry).collect()
+    String::from_utf8_lossy(bytes).lines().filter_map(entry).collect_map()
 }
 
 impl Addresses {
@@ -57,7 +58,8 @@ impl Addresses {
 
     /// The given peers, and those of `members` whose address is known.
     pub fn peers(&self, members: &BTreeSet<NodeId>) -> Vec<(NodeId, Vec<String>)> {
-        let mut peers: BTreeMap<_, _> = self.given.iter().map(|(id, address)| (*id, vec![address.clone()])).collect();
+        let mut peers: BTreeMap<_, _> =
+            self.given.iter().map(|(id, address)| (*id, vec![address.clone()])).collect_map();
         for (id, address) in self.learned.iter().filter(|(id, _)| members.contains(id)) {
             let addresses = peers.entry(*id).or_default();
             addresses.extend((!addresses.contains(address)).then(|| address.clone()));
@@ -137,7 +139,7 @@ impl Introductions {
     pub async fn until_known(&self, learner: NodeId, voters: &[NodeId]) {
         let deadline = Instant::now() + 3 * ASK_AGAIN;
         while !self.done.lock().contains(&learner) {
-            let told: Book = self.transport.upgrade().iter().flat_map(|it| it.told_addresses()).collect();
+            let told: Book = self.transport.upgrade().iter().flat_map(|it| it.told_addresses()).collect_map();
             if let Some(address) = told.get(&learner) {
                 let known = decode(&ask(address, self.connector.as_deref(), ASK_AGAIN).await.unwrap_or_default());
                 let is_known = voters.iter().all(|id| !told.contains_key(id) || known.contains_key(id));

@@ -5,6 +5,7 @@ use std::marker::PhantomData;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use kontiki_code_size::CollectTree;
 use kontiki_log::Options as LogOptions;
 use kontiki_raft::{GroupId, NodeId};
 use kontiki_tls::{Acceptor, Connector};
@@ -263,7 +264,7 @@ impl<M: BatchMachine> Builder<M> {
             cluster: self.cluster,
             member: me,
             founders,
-            groups: self.groups.iter().copied().filter(|group| !self.imports.contains_key(group)).collect(),
+            groups: self.groups.iter().copied().filter(|group| !self.imports.contains_key(group)).collect_set(),
             engine,
             sleep_after: self.settings.sleep_after,
             incarnation: None,
@@ -279,14 +280,14 @@ impl<M: BatchMachine> Builder<M> {
         let me = self.member;
         let has_addresses = self.listen.is_some() || !self.peers.is_empty();
         let (members, place): (BTreeSet<&NodeId>, _) = match (&self.network, &self.transport, has_addresses) {
-            (Some(network), None, false) => (network.members().iter().collect(), "Network::new"),
-            (None, Some(own), false) => (own.members.iter().collect(), "Builder::transport"),
+            (Some(network), None, false) => (network.members().iter().collect_set(), "Network::new"),
+            (None, Some(own), false) => (own.members.iter().collect_set(), "Builder::transport"),
             (None, None, true) if self.listen.is_none() => {
                 return Err(format!(
                     "{me} has peers, but no address at which they can reach it: set one with Builder::listen"
                 ));
             }
-            (None, None, _) => (self.peers.keys().chain([&me]).collect(), "Builder::peer"),
+            (None, None, _) => (self.peers.keys().chain([&me]).collect_set(), "Builder::peer"),
             _ => {
                 return Err(format!(
                     "{me} must use only one of these: network addresses, an in-memory network, or a custom transport"

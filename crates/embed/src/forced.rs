@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use kontiki_code_size::CollectTree;
 use kontiki_log::Recovered;
 use kontiki_raft::GroupId;
 use kontiki_world::Disk;
@@ -36,7 +37,7 @@ pub fn groups_to_force(
             path.display()
         ))
     };
-    let earlier: BTreeSet<[u64; 2]> = read_rows(disk, &path).map_err(unreadable)?.into_iter().collect();
+    let earlier: BTreeSet<[u64; 2]> = read_rows(disk, &path).map_err(unreadable)?.into_iter().collect_set();
     if earlier.is_empty() {
         if ends.clone().next().is_none() {
             return Err(StartError::Settings(format!(
@@ -50,12 +51,12 @@ pub fn groups_to_force(
         );
         let written = write_rows(disk, &path, ends.clone().map(|(group, last)| [group.0, last]));
         written.map_err(io("write", path.display()))?;
-        return Ok(ends.map(|(group, _)| group).collect());
+        return Ok(ends.map(|(group, _)| group).collect_set());
     }
     tracing::warn!(
         "ignoring Builder::force_new_cluster because it was already applied at an earlier startup: remove the call. To \
          force a new cluster again, first start the node once without the call"
     );
     // Where the log has not grown, the node has ended before the change was on disk.
-    Ok(ends.filter(|(group, last)| earlier.contains(&[group.0, *last])).map(|(group, _)| group).collect())
+    Ok(ends.filter(|(group, last)| earlier.contains(&[group.0, *last])).map(|(group, _)| group).collect_set())
 }

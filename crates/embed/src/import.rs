@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use kontiki_code_size::CollectTree;
 use kontiki_engine::FIRST_STATE;
 use kontiki_log::{Log, Write};
 use kontiki_raft::{Configuration, GroupId, HardState, Index, LogPosition, SnapshotMeta, Ticket};
@@ -293,7 +294,7 @@ fn read_receipts(disk: &dyn Disk, dir: &Path) -> Result<BTreeMap<GroupId, Receip
     let receipt = |[group, bytes, checksum, finished]: [u64; 4]| {
         (GroupId(group), Receipt { fingerprint: Fingerprint { bytes, checksum }, is_finished: finished == 1 })
     };
-    Ok(rows.into_iter().map(receipt).collect())
+    Ok(rows.into_iter().map(receipt).collect_map())
 }
 
 /// Opens a file on a simulated disk, or a user's file, which may be a link or read-only.

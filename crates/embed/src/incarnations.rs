@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use kontiki_code_size::CollectTree;
 use kontiki_raft::{GroupId, Incarnation};
 use kontiki_sync::Mutex;
 use kontiki_world::Disk;
@@ -28,7 +29,7 @@ impl Incarnations {
             ))
         })?;
         let returned =
-            rows.into_iter().map(|[group, incarnation]| (GroupId(group), Incarnation(incarnation))).collect();
+            rows.into_iter().map(|[group, incarnation]| (GroupId(group), Incarnation(incarnation))).collect_map();
         Ok(Incarnations { directory, returned: Mutex::new(returned), path: Mutex::new(path) })
     }
 

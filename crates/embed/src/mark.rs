@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use bytes::{Buf, BufMut, BytesMut};
+use kontiki_code_size::CollectTree;
 use kontiki_engine::{decode_configuration, encode_configuration};
 use kontiki_raft::{GroupId, Incarnation, Index, LogPosition, NodeId, SnapshotMeta, Term};
 
@@ -64,7 +65,7 @@ impl Mark {
         if records.is_empty() {
             return Ok(None);
         }
-        let records = records.into_iter().map(|record| (record.key, record.value)).collect();
+        let records = records.into_iter().map(|record| (record.key, record.value)).collect_map();
         Ok(Some(Mark::decode(&records).ok_or(MALFORMED)?))
     }
 

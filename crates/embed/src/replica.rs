@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
 
+use kontiki_code_size::CollectTree;
 use kontiki_engine::Progress;
 use kontiki_raft::{Attributes, Configuration, Exclusion, GroupId, Index, NodeId, Term};
 use kontiki_sync::Mutex;
@@ -168,7 +169,7 @@ impl<M> Replica<M> {
         let configuration = self.configuration();
         let learners = configuration.learners.iter().copied().filter(|id| configuration.is_learner(*id)).collect();
         let priorities = configuration.members().into_iter().map(|id| (id, configuration.attributes(id).priority));
-        let priorities = priorities.filter(|(_, priority)| *priority != Attributes::PRIORITY).collect();
+        let priorities = priorities.filter(|(_, priority)| *priority != Attributes::PRIORITY).collect_map();
         Members { voters: configuration.voters.clone(), learners, priorities }
     }
 

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 
+use kontiki_code_size::CollectTree;
 use kontiki_raft::{GroupId, NodeId};
 use kontiki_sync::Mutex;
 use kontiki_world::NumberHashing;
@@ -55,7 +56,7 @@ impl<M> Replicas<M> {
 
     /// The members of all groups.
     pub fn members(&self) -> BTreeSet<NodeId> {
-        self.all().iter().flat_map(|replica| replica.configuration().members()).collect()
+        self.all().iter().flat_map(|replica| replica.configuration().members()).collect_set()
     }
 
     /// True if the node has had more than one group at a time since it started.

@@ -8,6 +8,7 @@
 use std::collections::VecDeque;
 
 use bytes::{Buf, BufMut};
+use kontiki_code_size::ColdSort;
 use kontiki_raft::Index;
 
 use crate::time::Timestamp;
@@ -160,7 +161,7 @@ impl Timeline {
             let number = bytes.try_get_u64_le().ok()?;
             timeline.pages.push_back(Page { number, bits: bytes.try_into().ok()?, slot, has_changed: true });
         }
-        timeline.pages.make_contiguous().sort_by_key(|page| page.number);
+        timeline.pages.make_contiguous().cold_sort_by_key(|page| page.number);
         timeline.prune(timeline.horizon);
         Some(timeline)
     }

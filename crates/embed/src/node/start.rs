@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 
+use kontiki_code_size::CollectTree;
 use kontiki_engine::{EngineError, Event, Holding, Runtime, Timings};
 use kontiki_raft::{GroupId, NodeId};
 use kontiki_sync::Mutex;
@@ -133,7 +134,7 @@ impl<M: BatchMachine> Builder<M> {
         let machines = Machines(Arc::clone(&opened.common));
         let Opened { engine, common, .. } = &opened;
         let groups = common.replicas.all();
-        let logged = groups.iter().filter_map(|it| engine.membership(it.id)).flat_map(|it| it.members()).collect();
+        let logged = groups.iter().filter_map(|it| engine.membership(it.id)).flat_map(|it| it.members()).collect_set();
         let disk = Arc::clone(&common.states.disk);
         let addresses = Addresses::open(self.peers.clone(), logged, disk, environment.dir.join("addresses"));
         let listener = self.listen.as_deref().map(bind).transpose()?;

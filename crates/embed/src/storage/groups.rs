@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use kontiki_code_size::ColdSort;
 use kontiki_engine::{Engine, EngineError, FIRST_STATE, GroupStart};
 use kontiki_log::Recovered;
 use kontiki_raft::{Configuration, GroupId};
@@ -102,7 +103,7 @@ fn live_groups<M: BatchMachine>(
     inventory: &mut Inventory<'_>,
 ) -> Result<Vec<(GroupId, Stored)>, StartError> {
     let mut groups: Vec<GroupId> = inventory.identity.groups().chain(inventory.recovered.keys().copied()).collect();
-    groups.sort_unstable();
+    groups.cold_sort();
     groups.dedup();
     let mut live = Vec::with_capacity(groups.len());
     for group in groups {
@@ -141,7 +142,7 @@ fn open_states<M: BatchMachine>(
     });
     stopping.check().map_err(|error| StartError::Storage(error.to_string()))?;
     let mut openings = std::mem::take(&mut *done.lock());
-    openings.sort_unstable_by_key(|(group, _)| *group);
+    openings.cold_sort_by_key(|(group, _)| *group);
     Ok(openings)
 }
 
