@@ -1,6 +1,6 @@
-//! Writes `docs/etcd/compatibility.md`: every call, flag, path, command and metric of etcd, and whether Kontiki has it. The
-//! names come from the lists of etcd's under `etcd/`. The rest comes from the tables in the code, or from `notes.txt`
-//! for what is not in the tables. So the page is always complete and up to date. `cargo xtask compatibility` writes it.
+//! Writes `docs/etcd/compatibility.md`, which lists the differences from etcd, and `tests/compatibility.md`, which
+//! lists every call, flag, path, command and metric of etcd. The names come from etcd's lists under `etcd/`. The rest
+//! comes from the tables in the code, or from `notes.txt`. `cargo xtask compatibility` writes both files.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -18,6 +18,9 @@ const ENDPOINTS: &str = include_str!("compatibility/etcd/endpoints.txt");
 const COMMANDS: &str = include_str!("compatibility/etcd/commands.txt");
 const METRICS: &str = include_str!("compatibility/etcd/metrics.txt");
 const NOTES: &str = include_str!("compatibility/notes.txt");
+const INTRODUCTION: &str = include_str!("compatibility/introduction.md.in");
+const HEADER: &str = "| Name | Supported | Notes |\n|---|---|---|";
+const NOTICE: &str = "This page is generated from the code by `cargo xtask compatibility`. Do not edit it by hand.";
 
 /// What a row says about a name.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -91,7 +94,7 @@ struct Table {
 fn tables(notes: &mut Notes) -> Vec<Table> {
     let (calls, endpoints, flags) = (calls(notes), endpoints(notes), flags_table(notes));
     let (commands, metrics) = (commands(notes), metrics(notes));
-    vec![calls, endpoints, flags, own_flags(), gates(), commands, metrics, own_metrics()]
+    vec![calls, endpoints, commands, flags, gates(), metrics]
 }
 
 fn calls(notes: &mut Notes) -> Table {
@@ -111,7 +114,7 @@ fn calls(notes: &mut Notes) -> Table {
         let also = gateway.iter().map(|path| format!(", POST {path}")).collect::<String>();
         rows.push((format!("{path}{also}"), verdict));
     }
-    let introduction = "The gRPC methods of the etcd API, with the paths at which the JSON gateway serves them.";
+    let introduction = "Each method is listed with its path in the JSON gateway, if it has one.";
     Table { title: "gRPC methods", introduction, rows }
 }
 
@@ -119,8 +122,7 @@ fn endpoints(notes: &mut Notes) -> Table {
     let rows = lines(ENDPOINTS).map(|path| (path.to_owned(), notes.or("endpoint", path, Verdict::yes))).collect();
     Table {
         title: "HTTP endpoints",
-        introduction: "The HTTP endpoints of etcd's client port, followed by those of its peer port (starting at \
-                       `/raft`).",
+        introduction: "The health checks, `/version` and `/metrics` work as in etcd.",
         rows,
     }
 }
@@ -139,20 +141,11 @@ fn flags_table(notes: &mut Notes) -> Table {
         });
         rows.push((format!("--{name}"), verdict));
     }
-    let introduction = "The server flags of etcd 3.5 to 3.7. Each flag can also be set with an `ETCD_…` environment \
-                        variable or in a YAML or JSON configuration file (`--config-file`). For the meaning and \
-                        default of each flag, see the [configuration reference](../reference/configuration.md). To \
-                        validate a configuration without starting a member, run `kontiki server --check-config`.";
+    let introduction = "Kontiki reads the server flags of etcd 3.5 to 3.7, their `ETCD_…` environment variables and \
+                        etcd's configuration file. To validate a configuration, run `kontiki server --check-config`. \
+                        If you move back to etcd, remove Kontiki's [additional \
+                        flags](../reference/commands/server.md), because etcd does not start with them.";
     Table { title: "Flags", introduction, rows }
-}
-
-fn own_flags() -> Table {
-    let own = flags::all().filter(|flag| flag.effect == Effect::Own);
-    let rows =
-        own.map(|flag| (format!("--{}", flag.name), Verdict { word: "Kontiki only", remark: flag.help.to_owned() }));
-    let introduction = "etcd does not recognize these flags and fails to start if it is given one, so remove them if \
-                        you move back to etcd.";
-    Table { title: "Kontiki-only flags", introduction, rows: rows.collect() }
 }
 
 fn gates() -> Table {
@@ -162,7 +155,7 @@ fn gates() -> Table {
         None => Verdict::no("unknown"),
     };
     let rows = lines(GATES).map(|name| (name.to_owned(), verdict(name))).collect();
-    Table { title: "Feature gates", introduction: "The feature gates that `--feature-gates` accepts.", rows }
+    Table { title: "Feature gates", introduction: "`--feature-gates` accepts all of etcd's gates.", rows }
 }
 
 fn commands(notes: &mut Notes) -> Table {
@@ -175,11 +168,10 @@ fn commands(notes: &mut Notes) -> Table {
         });
         rows.push((name.to_owned(), verdict));
     }
-    let introduction = "The commands of `etcd`, `etcdctl` and `etcdutl`. `kontiki ctl` implements the commands of \
-                        `etcdctl` and `etcdutl`, and the `kontiki` binary behaves like either tool when it is invoked \
-                        through a link with that name. The original `etcdctl` also works with Kontiki. See the \
-                        [command reference](../reference/commands.md) for usage, and \
-                        [Differences from etcdctl](ctl.md#differences-from-etcdctl) for retries, exit codes and output.";
+    let introduction = "The original `etcdctl` works with Kontiki. `kontiki ctl` implements the commands of `etcdctl` \
+                        and `etcdutl`, and the `kontiki` binary behaves like either tool when it is invoked through a \
+                        link with that name. See [Differences from etcdctl](ctl.md#differences-from-etcdctl) for \
+                        retries, exit codes and output.";
     Table { title: "Commands", introduction, rows }
 }
 
@@ -213,52 +205,47 @@ fn metrics(notes: &mut Notes) -> Table {
         };
         rows.push((name.to_owned(), verdict));
     }
-    let introduction = "The metrics that etcd exports at `/metrics`. Kontiki exports them under the same names, and \
-                        `dashboards/` contains a Grafana dashboard and alerting rules that use them. See the [metrics \
-                        reference](../reference/metrics.md) for the meaning of each metric.";
+    let introduction = "Kontiki exports etcd's metrics under the same names. The [metrics \
+                        reference](../reference/metrics.md) also describes Kontiki's own metrics.";
     Table { title: "Metrics", introduction, rows }
 }
 
-fn own_metrics() -> Table {
-    let of_etcd: BTreeSet<&str> = lines(METRICS).collect();
-    let own = kontiki_server::metric_families().filter(|family| !of_etcd.contains(family.name));
-    let rows = own
-        .map(|family| (family.name.to_owned(), Verdict { word: "Kontiki only", remark: family.help.to_owned() }))
-        .collect();
-    Table { title: "Kontiki-only metrics", introduction: "Kontiki exports these metrics in addition to etcd's.", rows }
-}
-
-/// The page.
-fn page() -> String {
-    let mut notes = Notes::read();
-    let tables = tables(&mut notes);
-    let unused: Vec<_> = notes.rows.keys().filter(|key| !notes.used.contains(*key)).collect();
-    assert!(unused.is_empty(), "notes of rows that do not exist: {unused:?}");
-    let mut out = String::from(
-        "# etcd compatibility\n\n\
-         This page lists every gRPC method, HTTP endpoint, flag, command and metric of etcd 3.7, along with those of \
-         etcd 3.5 and 3.6 that Kontiki still accepts. Check it before you [migrate from etcd](move-from-etcd.md).\n\n\
-         - **yes**: Kontiki behaves like etcd.\n\
-         - **differs**: Kontiki supports the item, with the difference described in the notes.\n\
-         - **no**: Kontiki does not support the item.\n\n\
-         This page is generated from the code by `cargo xtask compatibility`. Do not edit it by hand.\n\n\
-         | Category | yes | differs | no |\n|---|---|---|---|\n",
-    );
-    for table in &tables {
-        let count = |word| table.rows.iter().filter(|(_, verdict)| verdict.word == word).count();
-        if table.rows.iter().all(|(_, verdict)| verdict.word != "Kontiki only") {
-            let _ = writeln!(out, "| {} | {} | {} | {} |", table.title, count("yes"), count("differs"), count("no"));
+/// The names that do not behave as in etcd, grouped by their verdict.
+fn differences(table: &Table) -> Vec<(&Verdict, Vec<&str>)> {
+    let mut groups: Vec<(&Verdict, Vec<&str>)> = Vec::new();
+    for (name, verdict) in table.rows.iter().filter(|(_, verdict)| verdict.word != "yes") {
+        match groups.iter().position(|group| group.0 == verdict) {
+            Some(index) => groups[index].1.push(name.as_str()),
+            None => groups.push((verdict, vec![name.as_str()])),
         }
     }
-    for table in &tables {
-        let _ = write!(
-            out,
-            "\n## {}\n\n{}\n\n| Name | Supported | Notes |\n|---|---|---|\n",
-            table.title, table.introduction
-        );
-        for (name, verdict) in &table.rows {
+    groups
+}
+
+/// The page of the manual.
+fn page(tables: &[Table]) -> String {
+    let mut out = String::from(INTRODUCTION);
+    for table in tables {
+        let count = |word| table.rows.iter().filter(|(_, verdict)| verdict.word == word).count();
+        let _ = writeln!(out, "| {} | {} | {} | {} |", table.title, count("yes"), count("differs"), count("no"));
+    }
+    for table in tables {
+        let _ = writeln!(out, "\n## {}\n\n{}\n\n{HEADER}", table.title, table.introduction);
+        for (verdict, names) in differences(table) {
             let remark = markdown::cell(&verdict.remark);
-            let _ = writeln!(out, "| `{name}` | {} | {remark} |", verdict.word);
+            let _ = writeln!(out, "| `{}` | {} | {remark} |", names.join("`, `"), verdict.word);
+        }
+    }
+    format!("{out}\n---\n\n{NOTICE}\n")
+}
+
+/// One row for each name. `tests/compatibility.rs` compares this list with a running member.
+fn complete_list(tables: &[Table]) -> String {
+    let mut out = format!("# etcd compatibility: the complete list\n\n{NOTICE}\n");
+    for table in tables {
+        let _ = writeln!(out, "\n## {}\n\n| Name | Supported |\n|---|---|", table.title);
+        for (name, verdict) in &table.rows {
+            let _ = writeln!(out, "| `{name}` | {} |", verdict.word);
         }
     }
     out
@@ -266,7 +253,12 @@ fn page() -> String {
 
 #[test]
 fn the_page_says_what_the_code_does() {
-    compare_or_write("compatibility", "docs/etcd/compatibility.md", &page());
+    let mut notes = Notes::read();
+    let tables = tables(&mut notes);
+    let unused: Vec<_> = notes.rows.keys().filter(|key| !notes.used.contains(*key)).collect();
+    assert!(unused.is_empty(), "notes of rows that do not exist: {unused:?}");
+    compare_or_write("compatibility", "docs/etcd/compatibility.md", &page(&tables));
+    compare_or_write("compatibility", "crates/kontiki/tests/compatibility.md", &complete_list(&tables));
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Compares the calls, paths and metrics in `docs/etcd/compatibility.md` with a running member: those that the page lists as
+//! Compares the calls, paths and metrics in `compatibility.md` with a running member: those that the page lists as
 //! existing must respond, and the others must not.
 
 use std::path::Path;
@@ -18,7 +18,7 @@ struct Row {
 
 /// The rows of a table of the page.
 fn rows(title: &str) -> Vec<Row> {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/etcd/compatibility.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/compatibility.md");
     let text = std::fs::read_to_string(path).unwrap();
     let table = text.split(&format!("\n## {title}\n")).nth(1).unwrap().split("\n## ").next().unwrap();
     let found: Vec<Row> = table
