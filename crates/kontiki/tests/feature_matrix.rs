@@ -1,10 +1,10 @@
-//! Checks that `docs/internals/feature-matrix.md` has no empty cell, and that every test that it names exists.
+//! Checks that `feature-matrix.md` has no empty cell, and that every test that it names exists.
 #![allow(clippy::unwrap_used)]
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-const PAGE: &str = "docs/internals/feature-matrix.md";
+const PAGE: &str = "crates/kontiki/tests/feature-matrix.md";
 const HEADER: &str =
     "| feature | backup | restore | forced recovery | member replacement | upgrade | health | packages |";
 /// The heading of the table that gives each label its file and test.
