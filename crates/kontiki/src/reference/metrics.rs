@@ -12,7 +12,7 @@ use kontiki_shards::LocalCluster;
 use kontiki_tikv::ServerOptions;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use super::markdown::{codes, heading, paragraph, sentence};
+use super::markdown::{code, codes, heading, item, sentence};
 use super::{page, source};
 
 const TEMPLATE: &str = include_str!("templates/metrics.md.in");
@@ -185,27 +185,31 @@ fn section_of(name: &str, sections: Sections) -> &'static str {
     best
 }
 
-/// Each metric has a heading, so that a search for its name leads straight to it.
 fn render(store: &str, sections: Sections, metrics: &Metrics) -> String {
     let mut out = String::new();
     for &(title, _) in sections {
         out.push_str(&heading(2, &format!("{store}: {title} metrics")));
         for (name, metric) in metrics {
-            if section_of(name, sections) != title {
-                continue;
+            if section_of(name, sections) == title {
+                out.push_str(&row(name, metric));
             }
-            let mut text = format!("{} Type: {}.", sentence(&metric.help), metric.kind);
-            if !metric.labels.is_empty() {
-                text.push_str(&format!(" Labels: {}.", codes(&metric.labels)));
-            }
-            if !metric.note.is_empty() {
-                text.push_str(&format!(" Difference from etcd: {}", sentence(&metric.note)));
-            }
-            out.push_str(&heading(3, &format!("`{name}`")));
-            out.push_str(&paragraph(&text));
         }
     }
+    assert_eq!(out.matches("\n- `").count(), metrics.len(), "{store}: each metric needs a section");
     out
+}
+
+/// A list item, because the longest names would leave no room for the description in a table.
+fn row(name: &str, metric: &Metric) -> String {
+    let mut text = format!("{} ({}): {}", code(name), metric.kind, sentence(&metric.help));
+    let help_names_labels = metric.labels.iter().all(|label| metric.help.contains(&format!("(label {label})")));
+    if !help_names_labels {
+        text.push_str(&format!(" Labels: {}.", codes(&metric.labels)));
+    }
+    if !metric.note.is_empty() {
+        text.push_str(&format!(" Difference from etcd: {}", sentence(&metric.note)));
+    }
+    item(&text)
 }
 
 #[tokio::test(flavor = "multi_thread")]
