@@ -114,11 +114,28 @@ class Flag:
         return values
 
 
+def flag_items(page: str, heading: str) -> list[str]:
+    """The list items that describe flags in the section with this heading."""
+    text = (REFERENCE / page).read_text().split(f"# {heading}\n")[1].split("\n## kontiki ")[0].replace("\n  ", " ")
+    return re.findall(r"^- (`-.*)", text, re.MULTILINE)
+
+
+def item_flags(item: str) -> list[Flag]:
+    """The flags of a list item, which either describes them or links to the command that does."""
+    label, description = item.split(": ", 1)
+    types = dict(re.findall(r"`(?:-\w, )?--([-\w]+) ?([^`]*)`", label))
+    if link := re.fullmatch(r"See \[`(.+)`\]\((.+)#.+\)\.", description):
+        flags = [flag for flag in documented_flags(link[2], link[1]) if flag.name in types]
+    else:
+        flags = [Flag(name, placeholder, description) for name, placeholder in types.items()]
+    expect(len(flags) == label.count("`-"), f"cannot read all flags in the reference's item {item}")
+    return flags
+
+
 def documented_flags(page: str, heading: str) -> list[Flag]:
     """The flags of the command with this heading, without those that the binary always rejects."""
-    text = (REFERENCE / page).read_text().split(f"# {heading}\n")[1].split("\n## kontiki ")[0].replace("\n  ", " ")
-    flags = [Flag(*found) for found in re.findall(r"^- `--([-\w]+) ?([^`]*)`: (.*)", text, re.MULTILINE)]
-    expect(flags and len(flags) == text.count("\n- `-"), f"cannot read all flags of `{heading}` in {page}")
+    flags = [flag for item in flag_items(page, heading) for flag in item_flags(item)]
+    expect(flags, f"cannot find the flags of `{heading}` in {page}")
     return [flag for flag in flags if not flag.help.startswith("Rejected:")]
 
 

@@ -7,11 +7,14 @@
 mod alerts;
 mod commands;
 mod configuration;
+mod coverage;
 mod limits;
 pub mod markdown;
 mod metrics;
 mod options;
 pub mod page;
 mod planted_bugs;
+mod repeats;
 mod routes;
+mod server;
 mod source;

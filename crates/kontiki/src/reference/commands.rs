@@ -1,13 +1,21 @@
 //! The command reference: an index, and a page for each top-level command with all of its subcommands.
 
+use std::collections::BTreeMap;
+
 use clap::{Arg, Command};
-use kontiki_etcd_member::flags::help;
 
 use super::markdown::{self, code, codes, heading, item, paragraph, sentence};
-use super::{options, page, source};
+use super::repeats::{self, Entry, Repeats};
+use super::{options, page, server, source};
 
 const TEMPLATE: &str = include_str!("templates/commands.md.in");
 const DIRECTORY: &str = "docs/reference/commands";
+
+/// These pages are generated first, so that they describe the client and S3 flags that other commands share.
+const FIRST_PAGES: [&str; 2] = ["ctl", "backup"];
+
+/// The text of each page, by the name of its top-level command.
+pub type Pages = BTreeMap<String, String>;
 
 /// The position of a command in the tree of commands.
 struct Position<'a> {
@@ -15,11 +23,32 @@ struct Position<'a> {
     name: String,
     /// The command directly above it. None for a top-level command.
     parent: Option<&'a Command>,
-    /// The full names of the commands whose global options it inherits.
-    inherits_from: Vec<String>,
 }
 
-fn subcommands(command: &Command) -> Vec<&Command> {
+/// The binary's complete tree of commands.
+pub fn program() -> Command {
+    let mut program = crate::command_line().disable_help_subcommand(true);
+    program.build();
+    program
+}
+
+pub fn pages(program: &Command) -> Pages {
+    let mut commands = subcommands(program);
+    commands.sort_by_key(|command| {
+        FIRST_PAGES.iter().position(|&first| first == command.get_name()).unwrap_or(FIRST_PAGES.len())
+    });
+    let mut repeats = Repeats::default();
+    let mut pages = Pages::new();
+    for command in commands {
+        let word = command.get_name();
+        let position = Position { name: format!("kontiki {word}"), parent: None };
+        let text = if word == "server" { server::page() } else { section(command, &position, &mut repeats) };
+        pages.insert(word.to_owned(), text);
+    }
+    pages
+}
+
+pub fn subcommands(command: &Command) -> Vec<&Command> {
     command.get_subcommands().filter(|subcommand| !subcommand.is_hide_set()).collect()
 }
 
@@ -27,40 +56,41 @@ fn summary(command: &Command) -> String {
     sentence(&command.get_about().map(ToString::to_string).unwrap_or_default())
 }
 
-/// A link to a command on the same page.
-fn link(name: &str) -> String {
-    format!("[{}](#{})", code(name), name.replace(' ', "-"))
-}
-
 /// The section of a command, followed by the sections of its subcommands.
-fn section(command: &Command, position: &Position<'_>) -> String {
+fn section(command: &Command, position: &Position<'_>, repeats: &mut Repeats) -> String {
     let level = if position.parent.is_none() { 1 } else { 2 };
     let mut out = heading(level, &position.name);
     out.push_str(&introduction(command));
+    out.push_str(&subcommand_links(command, &position.name));
+    out.push_str(&notes(command, &position.name, repeats));
+    if position.name == "kontiki store" {
+        out.push_str(&paragraph(options::CONFIGURATION_NOTE));
+    }
+    out.push_str(&arguments(command, position, repeats));
     for subcommand in subcommands(command) {
         let name = format!("{} {}", position.name, subcommand.get_name());
-        out.push_str(&item(&format!("{}: {}", link(&name), summary(subcommand))));
-    }
-    if let Some(text) = command.get_after_long_help().or(command.get_after_help()) {
-        out.push_str(&markdown::help(&text.to_string()));
-    }
-
-    let own = own_arguments(command, position.parent);
-    out.push_str(&arguments(command, position, &own));
-    for name in &position.inherits_from {
-        out.push_str(&paragraph(&format!("The global options of {} also apply.", link(name))));
-    }
-
-    let mut inherits_from = position.inherits_from.clone();
-    if own.iter().any(|arg| arg.is_global_set()) {
-        inherits_from.push(position.name.clone());
-    }
-    for subcommand in subcommands(command) {
-        let name = format!("{} {}", position.name, subcommand.get_name());
-        let below = Position { name, parent: Some(command), inherits_from: inherits_from.clone() };
-        out.push_str(&section(subcommand, &below));
+        out.push_str(&section(subcommand, &Position { name, parent: Some(command) }, repeats));
     }
     out
+}
+
+fn subcommand_links(command: &Command, name: &str) -> String {
+    let anchor = name.replace(' ', "-");
+    let words = subcommands(command).into_iter().map(Command::get_name);
+    let links: Vec<String> = words.map(|word| format!("[{}](#{anchor}-{word})", code(word))).collect();
+    if links.is_empty() { String::new() } else { paragraph(&format!("Subcommands: {}.", links.join(", "))) }
+}
+
+/// The notes and examples at the end of a command's help. Each page shows the same notes only once.
+fn notes(command: &Command, name: &str, repeats: &mut Repeats) -> String {
+    let Some(help) = command.get_after_long_help().or(command.get_after_help()) else { return String::new() };
+    let text = markdown::help(&help.to_string());
+    match repeats.earlier_command(name, &text) {
+        Some(earlier) if repeats::page_of(&earlier) == repeats::page_of(name) => {
+            paragraph(&format!("See the notes on {}.", repeats::link(&earlier)))
+        }
+        _ => text,
+    }
 }
 
 /// The description, the usage and the aliases of a command.
@@ -92,31 +122,33 @@ fn own_arguments<'a>(command: &'a Command, parent: Option<&Command>) -> Vec<&'a 
     own
 }
 
-/// The arguments under the same titles as in `--help`.
-fn arguments(command: &Command, position: &Position<'_>, own: &[&Arg]) -> String {
+/// The arguments in the same groups as in `--help`.
+fn arguments(command: &Command, position: &Position<'_>, repeats: &mut Repeats) -> String {
+    let own = own_arguments(command, position.parent);
     let mut titles = vec!["Arguments", "Options"];
-    for &arg in own {
+    for &arg in &own {
         if !titles.contains(&title(arg)) {
             titles.push(title(arg));
         }
     }
     let mut out = String::new();
     for current in titles {
-        let mut list = String::new();
-        for &arg in own {
-            if title(arg) == current {
-                list.push_str(&argument(arg, variable(command, &position.name, arg)));
-            }
-        }
-        if list.is_empty() {
+        let group: Vec<&Arg> = own.iter().copied().filter(|arg| title(arg) == current).collect();
+        if group.is_empty() {
             continue;
         }
         // In a subcommand, a heading would fill the search results with sections named "Options".
-        match position.parent {
-            None => out.push_str(&heading(2, &markdown::text(current))),
-            Some(_) => out.push_str(&paragraph(&format!("{}:", markdown::text(current)))),
+        match (position.parent, current) {
+            (None, _) => out.push_str(&heading(2, &markdown::text(current))),
+            (Some(_), "Arguments" | "Options") => {}
+            (Some(_), _) => out.push_str(&paragraph(&format!("{}:", markdown::text(current)))),
         }
-        out.push_str(&list);
+        if command.has_subcommands() && group.iter().any(|arg| arg.is_global_set()) {
+            assert!(group.iter().all(|arg| arg.is_global_set()), "{} mixes global and other options", position.name);
+            out.push_str(&paragraph("These options apply to every subcommand:"));
+        }
+        let entries: Vec<Entry> = group.iter().map(|arg| entry(arg, variable(command, &position.name, arg))).collect();
+        out.push_str(&repeats.list(&position.name, &entries));
     }
     out
 }
@@ -125,8 +157,9 @@ fn title(arg: &Arg) -> &str {
     if arg.is_positional() { "Arguments" } else { arg.get_help_heading().unwrap_or("Options") }
 }
 
-fn argument(arg: &Arg, variable: Option<String>) -> String {
-    let mut out = format!("{}: {}", code(&syntax(arg)), options::describe(arg));
+fn entry(arg: &Arg, variable: Option<String>) -> Entry {
+    let variable = variable.map(|name| format!(" ({})", code(&name))).unwrap_or_default();
+    let mut out = format!("{}{variable}: {}", code(&syntax(arg)), options::describe(arg));
     if arg.is_required_set() && !arg.is_positional() {
         out.push_str(" Required.");
     }
@@ -135,10 +168,7 @@ fn argument(arg: &Arg, variable: Option<String>) -> String {
     if !aliases.is_empty() {
         out.push_str(&format!(" Also available as {}.", codes(&aliases)));
     }
-    if let Some(variable) = variable {
-        out.push_str(&format!(" Environment variable: {}.", code(&variable)));
-    }
-    item(&out)
+    Entry { flag: arg.get_long().map(|long| format!("--{long}")), text: out }
 }
 
 /// How an argument is written, such as `-w, --write-out FORMAT`.
@@ -162,7 +192,7 @@ fn syntax(arg: &Arg) -> String {
 }
 
 /// The environment variable that sets an argument of the command with this full name.
-fn variable(command: &Command, name: &str, arg: &Arg) -> Option<String> {
+pub fn variable(command: &Command, name: &str, arg: &Arg) -> Option<String> {
     if let Some(variable) = arg.get_env() {
         return Some(variable.to_string_lossy().into_owned());
     }
@@ -183,40 +213,19 @@ fn variable(command: &Command, name: &str, arg: &Arg) -> Option<String> {
     declared.contains(&variable).then_some(variable)
 }
 
-/// The page of `kontiki server`, whose flags are in a table instead of clap.
-fn server() -> String {
-    let mut out = heading(1, "kontiki server");
-    out.push_str(&markdown::help(help::USAGE));
-    out.push_str(&paragraph("The [configuration reference](../configuration.md) describes the configuration file."));
-    for (title, flags) in help::groups() {
-        out.push_str(&heading(2, &markdown::text(title)));
-        for flag in flags.iter() {
-            let syntax = format!("--{} {}", flag.name, help::takes(flag));
-            let mut text = format!("{}: {}", code(syntax.trim_end()), options::describe_server_flag(flag));
-            if options::has_effect(flag) {
-                text.push_str(&format!(" Environment variable: {}.", code(&options::variable("ETCD_", flag.name))));
-            }
-            out.push_str(&item(&text));
-        }
-    }
-    out
-}
-
 #[test]
 #[cfg_attr(not(feature = "playground"), ignore = "the reference describes a build with the default features")]
 fn the_pages_describe_every_command() {
-    let mut program = crate::command_line().disable_help_subcommand(true);
-    program.build();
+    let program = program();
+    let pages = pages(&program);
     let mut index = String::new();
     let mut paths = Vec::new();
     for command in subcommands(&program) {
         let word = command.get_name();
         let name = format!("kontiki {word}");
         index.push_str(&item(&format!("[{}](commands/{word}.md): {}", code(&name), summary(command))));
-        let position = Position { name, parent: None, inherits_from: Vec::new() };
-        let text = if word == "server" { server() } else { section(command, &position) };
         let path = format!("{DIRECTORY}/{word}.md");
-        page::finish(&path, &text);
+        page::finish(&path, &pages[word]);
         paths.push(path);
     }
     page::finish("docs/reference/commands.md", &page::fill(TEMPLATE, |_| index.clone()));

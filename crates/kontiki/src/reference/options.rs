@@ -1,9 +1,14 @@
-//! Describes a flag, for both the command reference and the configuration reference.
+//! Describes a flag for the command reference.
 
 use clap::{Arg, ArgAction};
 use kontiki_etcd_member::flags::{Effect, Flag};
 
 use super::markdown::{code, codes, sentence};
+
+/// Introduces the flags of `kontiki server` and `kontiki store`.
+pub const CONFIGURATION_NOTE: &str = "Each flag's environment variable is shown in parentheses. In a \
+                                      [configuration file](../configuration.md), the key is the flag's name without \
+                                      the leading dashes.";
 
 /// True unless the argument is hidden from `--help`, or is `--help` or `--version` itself.
 pub fn is_documented(arg: &Arg) -> bool {
