@@ -1,28 +1,30 @@
 //! Digests that describe only the last change.
 
 use std::io::Read;
-use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+use std::path::Path;
 
 use kontiki_embed::typed::*;
 
-use crate::support::{GROUP, quick, soon};
+use crate::support::{GROUP, quick, soon, until};
 
-static DIGESTS: AtomicUsize = AtomicUsize::new(0);
-
-/// Its snapshots do not contain the last change.
-#[derive(Default)]
+/// Its snapshots do not contain the last change. Each member rejects its own number.
 struct Forgetful {
-    last_change: Option<u64>,
+    member: u64,
+    last_change: u64,
 }
 
 impl StateMachine for Forgetful {
-    type Command = Option<u64>;
+    type Command = u64;
     type Output = ();
     type Error = ();
     type Storage = InMemory;
 
-    fn apply(&mut self, change: Option<u64>, _: &Context) -> Result<(), ApplyError<()>> {
-        self.last_change = Some(change.ok_or(())?);
+    fn apply(&mut self, change: u64, _: &Context) -> Result<(), ApplyError<()>> {
+        self.last_change = 0;
+        if change == self.member {
+            return Err(().into());
+        }
+        self.last_change = change;
         Ok(())
     }
 
@@ -35,27 +37,30 @@ impl StateMachine for Forgetful {
     }
 
     fn digest(&self) -> Option<u64> {
-        DIGESTS.fetch_add(1, SeqCst);
-        Some(self.last_change.unwrap_or(0))
+        Some(self.last_change)
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_restored_state_machine_is_compared_only_from_its_first_change() {
-    let dir = tempfile::tempdir().unwrap();
-    for _ in 0..2 {
-        let builder = Node::builder(NodeId(1)).data_dir(dir.path()).settings(quick());
-        let node = builder.start(|_| Forgetful::default()).await.unwrap();
-        let group = node.group(GROUP);
-        soon(group.leadership()).await.unwrap();
-        assert_eq!(group.propose(None).await, Err(ProposeError::Rejected(())));
-        assert_eq!(DIGESTS.load(SeqCst), 0);
+async fn start(dir: &Path, network: &Network, id: u64) -> Node<Forgetful> {
+    let builder = Node::builder(NodeId(id)).data_dir(dir.join(id.to_string())).network(network).settings(quick());
+    builder.start(move |_| Forgetful { member: id, last_change: 0 }).await.unwrap()
+}
 
-        group.propose(Some(5)).await.unwrap();
-        // Another member might accept this command, so rejections are compared too.
-        assert_eq!(group.propose(None).await, Err(ProposeError::Rejected(())));
-        assert_eq!(DIGESTS.swap(0, SeqCst), 2);
-        group.checkpoint().await.unwrap();
-        node.shutdown().await.unwrap();
-    }
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restart_is_no_divergence_but_a_rejection_by_one_member_is() {
+    let dir = tempfile::tempdir().unwrap();
+    let network = Network::new([1, 2].map(NodeId));
+    let first = start(dir.path(), &network, 1).await;
+    let second = start(dir.path(), &network, 2).await;
+    second.group(GROUP).propose(5).await.unwrap();
+    second.group(GROUP).checkpoint().await.unwrap();
+    second.shutdown().await.unwrap();
+    let _second = start(dir.path(), &network, 2).await;
+
+    let group = first.group(GROUP);
+    soon(group.retry(|| group.transfer(NodeId(1)))).await.unwrap();
+    soon(group.leadership()).await.unwrap();
+    let disputed = group.propose(2).await.unwrap().index;
+    until("the divergence is reported", || first.metrics().diverged == 1).await;
+    assert_eq!(group.report().await.unwrap().divergence.unwrap().index, disputed);
 }

@@ -17,18 +17,9 @@ use crate::typed::reply::{decode_command, encode_result};
 
 const NOT_DURABLE: &str = "the state machine is not durable";
 
-pub struct Erased {
-    machine: Box<dyn AnyMachine>,
-    /// True once this instance has accepted a command. A digest may describe just the last change, which a state machine that
-    /// was reopened or restored does not know.
-    has_digest: bool,
-}
+pub struct Erased(Box<dyn AnyMachine>);
 
 impl Erased {
-    fn new(machine: impl StateMachine) -> Erased {
-        Erased { machine: Box::new(machine), has_digest: false }
-    }
-
     pub fn kind<M: StateMachine>() -> Kind {
         Kind { is_durable: M::Storage::DURABLE.is_some(), is_typed: true }
     }
@@ -36,18 +27,18 @@ impl Erased {
     pub fn maker<M: StateMachine>(
         open: impl Fn(&Place<'_>) -> Result<M, Failure> + Send + Sync + 'static,
     ) -> Make<Erased> {
-        Box::new(move |place| Ok(Erased::new(open(place)?)))
+        Box::new(move |place| Ok(Erased(Box::new(open(place)?))))
     }
 
     pub fn get<M: StateMachine>(&self) -> &M {
-        let machine: &dyn Any = &*self.machine;
+        let machine: &dyn Any = &*self.0;
         machine.downcast_ref().expect("a node and its handles have the same type of state machine")
     }
 }
 
 /// The methods of [`BatchMachine`] as a trait object.
 trait AnyMachine: Any + Send {
-    fn run_batch(&mut self, batch: Batch<'_>, has_digest: &mut bool) -> Result<Applied, Failure>;
+    fn run_batch(&mut self, batch: Batch<'_>) -> Result<Applied, Failure>;
     fn save(&self) -> Result<Snapshot, Failure>;
     fn load(&mut self, snapshot: &mut dyn Read) -> Result<(), Failure>;
     fn records(&mut self) -> Result<Vec<Record>, Failure>;
@@ -56,11 +47,11 @@ trait AnyMachine: Any + Send {
 }
 
 impl<M: StateMachine> AnyMachine for M {
-    fn run_batch(&mut self, batch: Batch<'_>, has_digest: &mut bool) -> Result<Applied, Failure> {
+    fn run_batch(&mut self, batch: Batch<'_>) -> Result<Applied, Failure> {
         if let Some(durable) = M::Storage::DURABLE {
             (durable.begin)(self)?;
         }
-        let mut applied = batch.apply_each(|command| apply(self, command, has_digest))?;
+        let mut applied = batch.apply_each(|command| apply(self, command))?;
         self.finish_batch()?;
         applied.deadline = self.next_deadline()?;
         if let Some(durable) = M::Storage::DURABLE {
@@ -86,11 +77,11 @@ impl<M: StateMachine> AnyMachine for M {
     }
 
     fn split_off(&mut self, new: GroupId, argument: &[u8]) -> Result<Erased, String> {
-        Ok(Erased::new(self.split(new, argument)?))
+        Ok(Erased(Box::new(self.split(new, argument)?)))
     }
 }
 
-fn apply<M: StateMachine>(machine: &mut M, command: Command<'_>, has_digest: &mut bool) -> Result<Outcome, Failure> {
+fn apply<M: StateMachine>(machine: &mut M, command: Command<'_>) -> Result<Outcome, Failure> {
     let context = Context { index: command.index, moment: command.moment };
     let mut outcome = Outcome { effect: Effect::SKIPPED, ..Outcome::default() };
     // This happens for each entry and not once per batch, because batches differ between members.
@@ -105,12 +96,12 @@ fn apply<M: StateMachine>(machine: &mut M, command: Command<'_>, has_digest: &mu
             Err(ApplyError::Failed(failure)) => return Err(failure),
         };
         outcome.effect.is_skipped = result.is_err();
-        *has_digest |= result.is_ok();
         if command.purpose == Purpose::Answer {
             outcome.result = encode_result::<M>(command.index, &result);
         }
     }
-    if *has_digest {
+    // Most ticks do not reach the state machine, so they give it nothing to compare.
+    if command.purpose != Purpose::Tick || outcome.effect.deadline_passed {
         outcome.digest = machine.digest();
     }
     Ok(outcome)
@@ -118,26 +109,26 @@ fn apply<M: StateMachine>(machine: &mut M, command: Command<'_>, has_digest: &mu
 
 impl BatchMachine for Erased {
     fn apply_batch(&mut self, batch: Batch<'_>) -> Result<Applied, Failure> {
-        self.machine.run_batch(batch, &mut self.has_digest)
+        self.0.run_batch(batch)
     }
 
     fn save_snapshot(&self) -> Result<Snapshot, Failure> {
-        self.machine.save()
+        self.0.save()
     }
 
     fn load_snapshot(&mut self, snapshot: &mut dyn Read) -> Result<(), Failure> {
-        self.machine.load(snapshot)
+        self.0.load(snapshot)
     }
 
     fn stored_records(&mut self) -> Result<Vec<Record>, Failure> {
-        self.machine.records()
+        self.0.records()
     }
 
     fn make_durable(&mut self) -> Result<(), Failure> {
-        self.machine.sync()
+        self.0.sync()
     }
 
     fn split_state(&mut self, new: GroupId, argument: &[u8]) -> Result<Erased, String> {
-        self.machine.split_off(new, argument)
+        self.0.split_off(new, argument)
     }
 }

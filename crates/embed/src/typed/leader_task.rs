@@ -61,7 +61,8 @@ impl<M: StateMachine> Group<M> {
         F: Future<Output = Result<(), Failure>>,
     {
         self.clone().supervise(move |leader| {
-            let started = panics::catch(|| Ok(task(leader)));
+            // In a box, so that only the leader needs memory for it.
+            let started = panics::catch(|| Ok(Box::pin(task(leader))));
             async move { panics::catch_async(started?).await }
         })
     }

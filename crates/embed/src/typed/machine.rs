@@ -93,7 +93,7 @@ pub trait StateMachine: Send + Sized + 'static {
     /// Returns a hash of the state, which members compare after every command to detect a
     /// [`Divergence`](crate::Divergence). It should be cheap and, unlike Rust's default hasher, stable across versions.
     ///
-    /// It is not called until this instance has accepted a command, so a hash of what the last command changed also works.
+    /// It is also called after a rejection and after a deadline. It must then be the same on a member that has just restarted.
     fn digest(&self) -> Option<u64> {
         None
     }
