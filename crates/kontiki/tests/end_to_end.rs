@@ -17,6 +17,10 @@ mod places;
 mod released;
 mod released_items;
 mod snapshots;
+mod standby {
+    mod cutover;
+    mod replication;
+}
 mod stores {
     pub mod cluster;
     mod commands;

@@ -12,7 +12,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::{Replication, Store, assert_contains, attempt, fails, succeeds};
+use super::replication::{Replication, Store, assert_contains, attempt, fails, succeeds};
 use crate::support::{Cluster, PATIENCE, Process, eventually, kontiki, run, until};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -90,7 +90,7 @@ async fn an_interrupted_cutover_is_undone_or_finished() {
     let promote_with = |flags: &[&str]| {
         let mut command = replication.command("standby promote");
         command.extend(flags.iter().map(|flag| (*flag).to_owned()));
-        let (status, _, errors) = run(directory.path(), &super::words(&command));
+        let (status, _, errors) = run(directory.path(), &super::replication::words(&command));
         assert!(!status.success());
         errors
     };

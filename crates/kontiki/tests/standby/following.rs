@@ -6,7 +6,7 @@ use kontiki_api::rpc::request_op::Request;
 use kontiki_api::rpc::{PutRequest, RequestOp, TxnRequest};
 use rustix::process::Signal;
 
-use super::{Replication, Store, assert_contains, attempt, fails, succeeds, two_clusters};
+use super::replication::{Replication, Store, assert_contains, attempt, fails, succeeds, two_clusters};
 use crate::support::{Cluster, Process, eventually, http_get, kontiki};
 
 #[tokio::test(flavor = "multi_thread")]

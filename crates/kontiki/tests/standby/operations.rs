@@ -2,7 +2,7 @@
 
 use rustix::process::Signal;
 
-use super::{Replication, Store, assert_contains, attempt, fails, succeeds};
+use super::replication::{Replication, Store, assert_contains, attempt, fails, succeeds};
 use crate::support::{Cluster, eventually};
 
 #[tokio::test(flavor = "multi_thread")]

@@ -2,7 +2,7 @@
 
 use rustix::process::Signal;
 
-use super::{Replication, assert_contains, fails, succeeds, two_clusters};
+use super::replication::{Replication, assert_contains, fails, succeeds, two_clusters};
 use crate::support::Cluster;
 
 /// Returns the path of a new snapshot of the source.
