@@ -3,11 +3,13 @@
 use std::io;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use h2::client::{ResponseFuture, SendRequest};
 use h2::{RecvStream, SendStream};
 use kontiki_api::rpc::{WatchCreateRequest, WatchRequest, WatchResponse, watch_request::RequestUnion};
 use prost::Message;
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
 const PREFIX_BYTES: usize = 5;
@@ -41,6 +43,11 @@ impl RawClient {
         let mut tasks = JoinSet::new();
         tasks.spawn(connection);
         Ok(RawClient { requests, base: format!("http://localhost/tenants/{tenant}/etcd"), _connection: tasks })
+    }
+
+    /// A client that reads. The future is boxed, so that the connection is optimized even if the caller is not.
+    pub fn reading(socket: TcpStream, tenant: &str) -> BoxFuture<'_, io::Result<RawClient>> {
+        Box::pin(RawClient::new(socket, tenant, true))
     }
 
     /// Begins a call with gRPC or, for a path below `/v3/`, with the JSON gateway.

@@ -102,7 +102,7 @@ async fn watch(
 ) -> io::Result<impl Future<Output = io::Error> + use<>> {
     let socket = TcpStream::connect(member).await?;
     socket.set_nodelay(true)?;
-    let mut client = RawClient::new(socket, tenant, true).await?;
+    let mut client = RawClient::reading(socket, tenant).await?;
     let watch = client.watch(key.to_string()).await?;
     let seen = Arc::clone(seen);
     Ok(async move {
