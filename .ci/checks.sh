@@ -18,7 +18,7 @@ check_lints() {
     pinned_toolchain
     local flags=(--locked --quiet --workspace --features 'kontiki-embed/simulator,post-quantum')
     cargo clippy "${flags[@]}" --all-targets -- -D warnings
-    cargo clippy "${flags[@]}" --test kontiki -- -D warnings
+    cargo clippy "${flags[@]}" --test kontiki --test sim -- -D warnings
 }
 
 # Covers the scripts that are newer than these linters.
@@ -196,6 +196,7 @@ check_thorough_tests() {
     RUST_TEST_THREADS=$(nproc)
     export KONTIKI_TESTS=thorough RUST_TEST_THREADS
     check_tests
+    check_simulation_tests
     check_processes
 }
 

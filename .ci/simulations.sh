@@ -2,10 +2,12 @@
 # The checks that run the deterministic simulator. A seed that fails is printed with the command that repeats it.
 # shellcheck disable=SC2154  # common.sh sets $target
 
-# The seeds of the merge gate. They run in the tests' own build, which has all assertions and costs no further compilation.
+check_simulation_tests() { run_tests --locked --config .cargo/simulations.toml --workspace --test sim; }
+
+# The seeds of the merge gate. They run in the build of those tests, which has all assertions and costs no further compilation.
 check_seeds() {
     local simulator=$target/debug/kontiki
-    cargo test --locked --quiet --workspace --no-run
+    cargo build --locked --quiet --config .cargo/simulations.toml --workspace --test sim --bin kontiki
     "$simulator" sim --seeds 0..20
     "$simulator" sim --seeds 20..40 --profile follow-ups
     "$simulator" sim --seeds 160..172 --profile shards
@@ -74,7 +76,8 @@ check_simulation_fresh_seeds() {
 
 # The part of kontiki-embed that needs the simulator. With the binary's package selected, the crates below it are not rebuilt.
 check_simulation_embed() {
-    local flags=(--locked --quiet --profile test --package kontiki --package kontiki-embed --features kontiki-embed/simulator)
+    local flags=(--locked --quiet --config .cargo/simulations.toml --package kontiki --package kontiki-embed
+        --features kontiki-embed/simulator)
     passes cargo test "${flags[@]}" --lib simulator::
     cargo build "${flags[@]}" --example simulator
     "$target/debug/examples/simulator"

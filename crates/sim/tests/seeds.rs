@@ -4,7 +4,7 @@
 //! `storm` is missing, because its runs take long. If behaviour changes on purpose, write the hashes again:
 //!
 //! ```text
-//! KONTIKI_SIM_HASHES=write cargo test -p kontiki-sim --test sim seeds
+//! KONTIKI_SIM_HASHES=write cargo test-sim seeds
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -95,7 +95,7 @@ fn known_runs_hold_and_have_the_hashes_that_are_written_down() {
     assert!(
         differences.is_empty(),
         "{differences}If the behaviour has changed on purpose, record the new hashes with\n  \
-         KONTIKI_SIM_HASHES=write cargo test -p kontiki-sim --test sim seeds\n\
+         KONTIKI_SIM_HASHES=write cargo test-sim seeds\n\
          If only the build or the machine is different, something in the run does not follow from the seed."
     );
 }
