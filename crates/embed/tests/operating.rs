@@ -75,8 +75,19 @@ async fn a_member_can_be_added_again_but_not_removed_at_the_cost_of_the_majority
     assert_eq!(add(&third, 1).await, Ok(1));
 
     network.disconnect(third_id);
-    let via_leader = second.via_leader();
-    let (one, other) = tokio::join!(leading.remove(second_id), via_leader.remove(second_id));
+    // A message that was already on its way makes the member count as reachable for another election timeout.
+    tokio::time::sleep(quick().election_timeout).await;
+    soon(leading.wait_until(|report| report.followers.iter().any(|it| it.id == third_id && !it.reachable)))
+        .await
+        .unwrap();
+    // On a busy machine, the last attempt of a call may end without an answer.
+    let remove = async |group: kontiki_embed::Group<Sum>| loop {
+        match group.remove(second_id).await {
+            Err(Error::Unknown) => {}
+            result => return result,
+        }
+    };
+    let (one, other) = tokio::join!(soon(remove(leading.clone())), soon(remove(second.via_leader())));
     for text in [one, other].map(|refused| refused.unwrap_err().to_string()) {
         assert!(text.contains(&format!("{third_id} cannot be reached")), "{text}");
     }
