@@ -203,7 +203,7 @@ async fn play(args: &DemoArgs, place: DemoDirectory<'_>, mut screen: Screen) -> 
     let prepare = async {
         let ready = timeout(ELECTION_TIMEOUT, cluster.until_ready()).await;
         ready.unwrap_or_else(|_| Err(DemoError::NoLeader { log: directory.join("demo.log") }))?;
-        if names.len() > 1_000 {
+        if names.len() >= 50 {
             screen.say(&format!("creating {} tenants …", names.len()));
         }
         tenants::populate(&cluster.endpoints()[0], &names).await.map_err(DemoError::Tenants)

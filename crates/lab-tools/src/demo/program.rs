@@ -30,7 +30,7 @@ pub fn command() -> String {
 /// A line that tells the user of a debug build how to get the optimized one. It is empty in other builds.
 pub fn build_notice() -> &'static str {
     if cfg!(debug_assertions) {
-        "This is a debug build. For full speed, use `cargo run --release -- demo`.\n"
+        "This is a debug build. For full speed, replace `cargo run` with `cargo run --release`.\n"
     } else {
         ""
     }
