@@ -131,6 +131,7 @@ async fn a_typed_node_continues_from_the_data_of_a_byte_level_one() {
         assert_eq!(group.subscribe(Index(0)).next().await.unwrap_err(), CallError::Compacted { through: saved });
         assert!(matches!(group.subscribe(saved).next().await.unwrap().command, Some(Order::Deposit(2))));
         group.checkpoint().await.unwrap();
+        node.shutdown().await.unwrap();
     }
 }
 

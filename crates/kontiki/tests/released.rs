@@ -50,11 +50,13 @@ fn the_changelog_describes_every_release_and_the_current_version() {
 const REVISION: i64 = 196;
 const HASH: u64 = 2_434_079_877;
 const KEYS: u64 = 54;
+/// The recorded passwords have the default bcrypt cost, so a login can take seconds on a busy machine.
+const PATIENT_CTL: [&str; 3] = ["ctl", "--dial-timeout=30s", "--command-timeout=30s"];
 
 /// Runs `kontiki ctl` as root against one member, and reads its JSON.
 fn ask(directory: &Path, endpoint: &str, words: &[&str]) -> Value {
-    let common = ["ctl", "--user=root:rootpw", "--endpoints", endpoint, "-w", "json"];
-    let (status, out, err) = run(directory, &[&common[..], words].concat());
+    let common = ["--user=root:rootpw", "--endpoints", endpoint, "-w", "json"];
+    let (status, out, err) = run(directory, &[&PATIENT_CTL, &common[..], words].concat());
     assert!(status.success(), "{words:?}: {err}");
     serde_json::from_str(&out).unwrap_or_else(|error| panic!("{words:?}: {error}: {out}"))
 }
@@ -86,10 +88,8 @@ async fn members_of_the_first_release_go_on_with_their_data() {
             assert_eq!(found["granted-ttl"].as_i64(), Some(900_000_000));
             assert_eq!(found["keys"].as_array().unwrap().len(), 1, "{key}");
         }
-        let (status, out, err) = run(
-            work.path(),
-            &["ctl", "--user=alice:alicepw", "--endpoints", &endpoint, "get", "app/", "--prefix", "--keys-only"],
-        );
+        let get = ["--user=alice:alicepw", "--endpoints", &endpoint, "get", "app/", "--prefix", "--keys-only"];
+        let (status, out, err) = run(work.path(), &[&PATIENT_CTL, &get[..]].concat());
         assert!(status.success() && out.lines().filter(|line| line.starts_with("app/key")).count() == 40, "{out}{err}");
     }
 
