@@ -15,7 +15,7 @@ const BATCHES: [(usize, u32); 3] = [(1, 1), (1, 256), (8, 256)];
 /// Bytes of values in one request that writes, or in one response of the scan, but at most so many rows.
 const PAGE: (usize, usize) = (1 << 20, 1_000);
 
-/// Asks the leader of placement for timestamps, for so long with each size of requests.
+/// Requests timestamps from the placement leader, for `time` with each batch size.
 pub fn timestamps(client: &Client, time: Duration) -> LocalBoxFuture<'_, Result<Vec<Timestamps>, Error>> {
     Box::pin(async move {
         let mut results = Vec::new();
@@ -46,7 +46,7 @@ async fn ask(client: &Client, leader: StoreId, at_once: u32, until: Instant) -> 
     Ok(requests)
 }
 
-/// Writes so many rows. Then one client reads them all in order, again and again for so long.
+/// Writes `rows` rows. One client then scans them repeatedly for `time`.
 pub fn scan<'a>(
     client: &'a Client,
     prefix: &'a str,

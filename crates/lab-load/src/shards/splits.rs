@@ -16,7 +16,7 @@ const SPLIT_PAUSE: Duration = Duration::from_millis(20);
 /// Longest wait for placement to know all new ranges.
 const KNOWN_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// One client writes one key after the other, for so long. A `splitter` splits the range of its key all the time.
+/// One client writes sequentially for `time`, while the `splitter` keeps splitting the range that it writes to.
 /// The key is always in the new part, which is the worse case: that part needs a leader, and the client has to find it.
 pub fn waits<'a>(
     client: &'a Client,
