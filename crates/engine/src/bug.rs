@@ -87,3 +87,13 @@ pub(crate) const SECOND_FOUNDING_HEARD: u8 = 100;
 /// Entries with the same index and term count as equal, although members that started from older copies of their data
 /// directories have reused the term.
 pub(crate) const PAYLOADS_NOT_COMPARED: u8 = 101;
+
+/// A member that has promised a feature level still sends entries to a peer that has not announced one.
+///
+/// Caught by `no_member_is_sent_data_above_its_level`.
+pub(crate) const SILENT_PEER_ADMITTED: u8 = 180;
+
+/// A member commits a feature level as soon as it has promised it, without waiting for the other members' promises.
+///
+/// Caught by `no_member_is_sent_data_above_its_level`.
+pub(crate) const LEVEL_COMMITTED_WITHOUT_PROMISES: u8 = 181;

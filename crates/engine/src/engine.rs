@@ -16,6 +16,7 @@ mod groups;
 mod holdings;
 mod inputs;
 mod leaving;
+mod levels;
 pub(crate) mod lifecycle;
 mod lineages;
 mod quiescence;
@@ -40,6 +41,7 @@ use crate::error::EngineError;
 use crate::event::Event;
 use crate::group::{Group, Packed, Release};
 use crate::held::Held;
+use crate::level::link::LevelLink;
 use crate::log_access::LogAccess;
 use crate::machine::StateMachine;
 use crate::outbox::Outbox;
@@ -78,6 +80,7 @@ pub struct Engine<S: StateMachine> {
     repairs: BTreeMap<GroupId, Repair<S>>,
     lifecycle: Lifecycle<S>,
     lineages: Lineages,
+    levels: Option<LevelLink>,
     scrubbing: Scrubbing,
     /// Groups with events in this turn, or with remaining work.
     touched: Vec<GroupSlot>,
@@ -141,6 +144,7 @@ impl<S: StateMachine> Engine<S> {
             repairs: BTreeMap::new(),
             lifecycle: Lifecycle::default(),
             lineages: Lineages::default(),
+            levels: None,
             scrubbing: Scrubbing::new(now),
             touched: Vec::new(),
             queued: Vec::new(),
@@ -261,6 +265,9 @@ impl<S: StateMachine> Engine<S> {
         self.pass_time(now)?;
         self.take(events)?;
         self.take_orders()?;
+        if self.levels.as_ref().is_some_and(|link| link.is_due(now)) {
+            self.review_levels(outbox)?;
+        }
         self.check_disk(now)?;
         self.shared.room.observe(self.shared.log.space());
         self.repair_unmovable_entries()?;
@@ -339,8 +346,13 @@ impl<S: StateMachine> Engine<S> {
         for (group, job) in self.lifecycle.jobs.drain(..) {
             outbox.checkpoint(group, job);
         }
-        while let Some((to, frames)) = self.shared.outgoing.pop_first() {
-            outbox.send(to, frames);
+        while let Some((to, mut frames)) = self.shared.outgoing.pop_first() {
+            if let Some(link) = &mut self.levels {
+                link.withhold_data(to, &mut frames);
+            }
+            if !frames.is_empty() {
+                outbox.send(to, frames);
+            }
         }
     }
 

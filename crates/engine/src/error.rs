@@ -61,9 +61,9 @@ pub enum EngineError {
 /// Why the state machine cannot continue. Either its disk failed, which stops the process; or its data is corrupt,
 /// which excludes this replica from its group until it has another state.
 #[derive(Debug, thiserror::Error)]
-#[error("state machine of group {group}: {reason}")]
+#[error("{}{reason}", if *group == u64::MAX { String::new() } else { format!("state machine of group {group}: ") })]
 pub struct MachineError {
-    /// Number of the group.
+    /// Number of the group, or `u64::MAX` if the problem concerns all groups.
     pub group: u64,
     /// What happened, where, and what to do.
     pub reason: String,

@@ -134,6 +134,7 @@ mod forwarded;
 mod group;
 mod held;
 mod holding;
+pub mod level;
 mod log_access;
 mod machine;
 mod not_taken;

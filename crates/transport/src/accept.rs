@@ -104,7 +104,12 @@ pub(crate) async fn welcome(
             addresses.retain(|told| !by_scheme || matches!(stream, Stream::Plain(_)) || Address::of(told).secure);
             (hello, addresses)
         }
-        Ok(Opening::MemberList) => return tell_members(&shared, stream, address).await,
+        Ok(Opening::MemberList { level }) => {
+            return match shared.level_objection(level, address) {
+                Some(reason) => refuse(&shared, stream, address, reason, false).await,
+                None => tell_members(&shared, stream, address).await,
+            };
+        }
         Ok(Opening::Offer { identity, expected }) => {
             return keep_offer(&shared, stream, address, identity, expected).await;
         }

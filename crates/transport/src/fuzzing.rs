@@ -37,7 +37,7 @@ pub fn encode_hello(identity: Identity, addresses: &[String]) -> Vec<u8> {
 pub async fn reencode_hello(mut bytes: &[u8]) -> Option<Vec<u8>> {
     match Opening::read(&mut bytes).await.ok()? {
         Opening::Hello(hello, addresses) => Some(hello.encode(&addresses)),
-        Opening::MemberList | Opening::Offer { .. } => None,
+        Opening::MemberList { .. } | Opening::Offer { .. } => None,
     }
 }
 

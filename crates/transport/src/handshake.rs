@@ -8,6 +8,7 @@ use kontiki_raft::NodeId;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use crate::frame::Class;
+use crate::level::SUPPORTED_LEVEL;
 use crate::options::Identity;
 
 /// The first bytes in both directions.
@@ -75,8 +76,8 @@ pub(crate) struct Hello {
 pub(crate) enum Opening {
     /// Frames between members. The addresses are those where the dialer can be reached, if it sent any.
     Hello(Hello, Vec<String>),
-    /// A process that is not a member asks for the list of members.
-    MemberList,
+    /// A process that is not a member asks for the list of members. It supports this feature level.
+    MemberList { level: u32 },
     /// A member offers the socket to the member `expected`, for a [reverse connection](crate::reverse).
     Offer { identity: Identity, expected: NodeId },
 }
@@ -153,7 +154,7 @@ impl Opening {
             [0, 0 | 1] => Class::Consensus,
             [1, 0 | 1] => Class::Snapshot,
             [OFFER, 0] => return Ok(Opening::Offer { identity, expected: NodeId(expected) }),
-            [MEMBER_LIST, 0] => return Ok(Opening::MemberList),
+            [MEMBER_LIST, 0] => return Ok(Opening::MemberList { level: u32::try_from(sequence).unwrap_or(u32::MAX) }),
             _ => return Err(HandshakeError::Damaged("unknown connection class")),
         };
         let hello = Hello { identity, expected: NodeId(expected), sequence, class };
@@ -267,7 +268,7 @@ async fn read_acceptance(
 
 /// Opens a connection to ask for the list of members. The list follows after this handshake.
 pub(crate) async fn ask(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> Result<Identity, HandshakeError> {
-    stream.write_all(&opening([MEMBER_LIST, 0], [0; 5])).await?;
+    stream.write_all(&opening([MEMBER_LIST, 0], [0, 0, 0, 0, SUPPORTED_LEVEL.into()])).await?;
     match Answer::read(stream).await? {
         Answer { refusal: Some(reason), removed, .. } => Err(HandshakeError::Refused { reason, removed }),
         Answer { refusal: None, identity, .. } => Ok(identity),
@@ -346,7 +347,7 @@ mod tests {
         let told = Opening::read(&mut &hello().encode(&addresses)[..]).await.unwrap();
         assert_eq!(told, Opening::Hello(hello(), addresses.to_vec()));
         let request = Opening::read(&mut &opening([MEMBER_LIST, 0], [0; 5])[..]).await.unwrap();
-        assert_eq!(request, Opening::MemberList);
+        assert_eq!(request, Opening::MemberList { level: 0 });
     }
 
     #[tokio::test]
@@ -471,7 +472,7 @@ mod tests {
                 .await
                 .unwrap();
             let asked = ask(&mut ours).await;
-            assert_eq!(Opening::read(&mut theirs).await.unwrap(), Opening::MemberList);
+            assert_eq!(Opening::read(&mut theirs).await.unwrap(), Opening::MemberList { level: SUPPORTED_LEVEL });
             let expected = refusal.map(|reason| format!("refused by the peer: {reason}"));
             assert_eq!(asked.err().map(|error| error.to_string()), expected);
         }

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io;
 use std::net::IpAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -22,6 +22,7 @@ use crate::connect::{Dialed, Dialer};
 use crate::dial;
 use crate::frame::{Class, Frame};
 use crate::handshake::Hello;
+use crate::level::releases_supporting;
 use crate::link::Writer;
 use crate::listener::{Address, Listener, Listening, Origin};
 use crate::member_list::{AskError, AskFailure, Tell, ask_status_on};
@@ -74,6 +75,8 @@ pub(crate) struct TransportState {
     /// Provides what follows that answer.
     status: RwLock<Option<Tell>>,
     screening: RwLock<Option<Arc<dyn Screening>>>,
+    /// Returns the feature level that a process must support to be told the members.
+    required_level: OnceLock<Box<dyn Fn() -> u32 + Send + Sync>>,
     /// The last stranger that has dialed.
     pub(crate) strangers: watch::Sender<Option<Stranger>>,
     dials: AtomicU64,
@@ -115,6 +118,7 @@ impl Transport {
             tell: RwLock::default(),
             status: RwLock::default(),
             screening: RwLock::default(),
+            required_level: OnceLock::new(),
             strangers: watch::Sender::default(),
             dials: AtomicU64::new(0),
             started: Instant::now(),
@@ -153,6 +157,12 @@ impl Transport {
         if let Some(peer) = self.shared.peer(to) {
             peer.send_batched(frames, Writer::Task);
         }
+    }
+
+    /// Refuses the list of members to a process that does not support the feature level that `level` returns, so that it
+    /// cannot join. Only the first call has an effect.
+    pub fn require_level(&self, level: impl Fn() -> u32 + Send + Sync + 'static) {
+        self.shared.required_level.get_or_init(|| Box::new(level));
     }
 
     /// Replaces the set of peers. The connections of removed peers are closed. New addresses of the others are used
@@ -320,6 +330,18 @@ impl fmt::Debug for Transport {
 }
 
 impl TransportState {
+    /// Why a process at `address` is refused if it supports feature levels only up to `supported`.
+    pub(crate) fn level_objection(&self, supported: u32, address: Origin) -> Option<String> {
+        let required = self.required_level.get()?();
+        (supported < required).then(|| {
+            format!(
+                "the cluster is at feature level {required}, but the process at {address} runs a release that supports \
+                 only level {supported}: upgrade that process to {}",
+                releases_supporting(required)
+            )
+        })
+    }
+
     pub(crate) fn peer(&self, id: NodeId) -> Option<Arc<Peer>> {
         let known = self.peers.read().get(&id).cloned();
         known.or_else(|| self.guests.read().get(&id).cloned())

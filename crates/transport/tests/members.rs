@@ -140,6 +140,20 @@ async fn another_cluster_is_refused_with_a_reason_on_both_sides() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_release_below_the_feature_level_is_refused_the_members_but_can_connect() {
+    let (ours, our_address) = listener();
+    let (theirs, their_address) = listener();
+    let later = Member::start(identity(1, 1), ours, &[(2, their_address)], Options::default());
+    later.transport.answer_with(std::sync::Arc::new(|| "the members".into()));
+    later.transport.require_level(|| kontiki_transport::SUPPORTED_LEVEL + 1);
+    let asked = kontiki_transport::ask(&our_address.to_string(), None, std::time::Duration::from_secs(60)).await;
+    let reason = asked.unwrap_err().to_string();
+    assert!(reason.contains("the cluster is at feature level") && reason.contains("upgrade that process"), "{reason}");
+    // Otherwise a former member could not be told that it has been removed.
+    Member::start(identity(2, 1), theirs, &[(1, our_address)], Options::default()).connected(1).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_wrong_address_is_named() {
     let (ours, _) = listener();
     let (theirs, address) = listener();

@@ -88,22 +88,33 @@ impl<S: StateMachine> Engine<S> {
             Received::Frame { from, frame } => self.receive_frame(from, frame),
             Received::Suspect(peer) => {
                 self.suspects.insert(peer);
+                if let Some(link) = &mut self.levels {
+                    link.disconnected(peer);
+                }
                 self.doubt_lineages(peer);
                 self.suspect(peer)
             }
             Received::Connected(peer) => {
                 self.suspects.remove(&peer);
-                if self.shared.binders.forget(peer) {
-                    self.shared.ask_if_it_binds(peer);
+                if let Some(link) = &mut self.levels {
+                    link.connected(self.shared.now, peer);
                 }
-                self.repairs.values_mut().for_each(|repair| repair.connected(&self.shared, peer));
-                if let Some(quiescence) = &mut self.quiescence {
-                    quiescence.elections.connected(peer);
-                }
-                self.call_unpacked(|group, shared| group.connected(shared, peer))
+                self.resume_traffic(peer)
             }
             Received::Refused { .. } => Ok(()), // handled by the owner of the transport
         }
+    }
+
+    /// Frames reach a peer again, after some may have been lost.
+    pub(super) fn resume_traffic(&mut self, peer: NodeId) -> Result<(), EngineError> {
+        if self.shared.binders.forget(peer) {
+            self.shared.ask_if_it_binds(peer);
+        }
+        self.repairs.values_mut().for_each(|repair| repair.connected(&self.shared, peer));
+        if let Some(quiescence) = &mut self.quiescence {
+            quiescence.elections.connected(peer);
+        }
+        self.call_unpacked(|group, shared| group.connected(shared, peer))
     }
 
     fn receive_frame(&mut self, from: NodeId, frame: Frame) -> Result<(), EngineError> {
@@ -123,7 +134,7 @@ impl<S: StateMachine> Engine<S> {
         self.queue(frame.group(), GroupInput::Frame { from, frame })
     }
 
-    /// Handles a frame about [bound proposals](crate::forwarded).
+    /// Handles a frame about [bound proposals](crate::forwarded) or the [feature level](crate::level).
     fn receive_bound(&mut self, from: NodeId, mut payloads: Vec<Bytes>) -> Result<(), EngineError> {
         match payloads.first().and_then(|first| Header::decode(first)) {
             Some(Header::Question) => {
@@ -141,7 +152,11 @@ impl<S: StateMachine> Engine<S> {
                 let sender = Sender { member: from, term: Some(term) };
                 return self.queue(group, GroupInput::Bound { sender, payloads });
             }
-            None => {}
+            None => {
+                if let (Some(link), Some(payload)) = (&mut self.levels, payloads.first()) {
+                    link.receive(self.shared.now, from, payload);
+                }
+            }
         }
         Ok(())
     }
