@@ -10,6 +10,7 @@ check_seeds() {
     cargo build --locked --quiet --config .cargo/simulations.toml --workspace --test sim --bin kontiki
     "$simulator" sim --seeds 0..20
     "$simulator" sim --seeds 20..40 --profile follow-ups
+    "$simulator" sim --seeds 0..10 --profile levels
     "$simulator" sim --seeds 160..172 --profile shards
     "$simulator" sim --seeds 100..106 --profile tenants
     "$simulator" sim --seeds 0..10 --profile etcd-recovery
@@ -49,6 +50,7 @@ check_simulation_etcd() {
     simulate --seeds 0..2 --profile storm # each takes as long as ten of the others
     simulate --seeds 0..200 --profile operator
     simulate --seeds 0..100 --profile follow-ups --require-marks
+    simulate --seeds 0..100 --profile levels --require-marks
     simulate --seeds 100..140 --profile tenants --require-marks
     simulate --seeds 0..200 --profile etcd-recovery --require-marks
     simulate --seeds 0..60 --profile standby --require-marks
@@ -88,7 +90,7 @@ check_simulation_embed() {
 check_planted_bugs() {
     local bugs=2,4,8,10,21,22,23,25,29,30,34,37,39,53,82,83,85,86,87,88,89,90,91,92,93,94,100,101,110,111,112
     bugs+=,120,121,122,123,124,125,126,130,131,132,133,134,140,141,142,143,144,150,151,152,153
-    bugs+=,160,161,162,163,164,165,166,167,168,170,171,172,173
+    bugs+=,160,161,162,163,164,165,166,167,168,170,171,172,173,180,181
     simulate --profiles >/dev/null
     "$target/sim/examples/planted" --lessons crates/sim/tests/lessons
     "$target/sim/examples/planted" --bugs "$bugs" --seconds 900

@@ -1,11 +1,10 @@
 //! Overdue [background duties](kontiki_health::duty) in the status of a member.
 //!
-//! They travel among the errors of the status, but only to callers that send [`HEADER`]. Tools that manage etcd take any
-//! error there for a broken member and may replace it, which would not repair a backup.
-
-use std::fmt;
+//! Only callers that send [`HEADER`] are told about them. Tools that manage etcd take any
+//! error in a status for a broken member and may replace it, which would not repair a backup.
 
 use kontiki_health::duty::Duty;
+use kontiki_health::notice::Notice;
 
 use crate::facts::Facts;
 use crate::report::{Finding, Row};
@@ -14,43 +13,20 @@ use crate::report::{Finding, Row};
 pub const HEADER: &str = "kontiki-duties";
 /// The ID of their findings.
 pub const FINDING: &str = "duty-overdue";
-const PREFIX: &str = "kontiki: duty ";
-
-/// An entry in the errors of a status.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Overdue<'a> {
-    /// The duty's name. A newer member may have duties that this version does not know.
-    pub name: &'a str,
-    pub complaint: &'a str,
-}
-
-impl Overdue<'_> {
-    pub fn read(error: &str) -> Option<Overdue<'_>> {
-        let (name, complaint) = error.strip_prefix(PREFIX)?.split_once(": ")?;
-        Some(Overdue { name, complaint })
-    }
-}
-
-impl fmt::Display for Overdue<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{PREFIX}{}: {}", self.name, self.complaint)
-    }
-}
 
 /// Removes the causes, which can name files and tenants, for a reader who has not logged in.
 pub fn hide_causes(facts: &mut Facts) {
     let statuses = facts.answers.iter_mut().filter_map(|answer| answer.status.as_mut().ok());
-    for error in statuses.flat_map(|status| &mut status.errors) {
-        if let Some(Overdue { name, .. }) = Overdue::read(error) {
-            let complaint = format!("{} is overdue", Duty::named(name).map_or(name, |duty| duty.title()));
-            *error = Overdue { name, complaint: &complaint }.to_string();
+    for notice in statuses.flat_map(|status| &mut status.notices) {
+        if let Notice::DutyOverdue { duty, complaint } = notice {
+            *complaint = format!("{} is overdue", Duty::named(duty).map_or(duty.as_str(), |duty| duty.title()));
         }
     }
 }
 
 /// The finding for an overdue duty of this member.
-pub(crate) fn finding(row: &Row, overdue: Overdue<'_>) -> Finding {
-    let advice = match Duty::named(overdue.name) {
+pub(crate) fn finding(row: &Row, duty: &str, complaint: &str) -> Finding {
+    let advice = match Duty::named(duty) {
         Some(Duty::Certificates) => {
             "install a valid certificate and its key. The member reloads them without a restart"
         }
@@ -68,5 +44,5 @@ pub(crate) fn finding(row: &Row, overdue: Overdue<'_>) -> Finding {
         Some(Duty::Scrub) => "check the disk that holds the member's data directory",
         Some(Duty::GarbageCollection | Duty::ResolvedTimestamp) | None => "check the member's log",
     };
-    Finding::problem(FINDING, format!("on {}, {}", row.name, overdue.complaint), advice).about(row.id)
+    Finding::problem(FINDING, format!("on {}, {complaint}", row.name), advice).about(row.id)
 }

@@ -1,7 +1,8 @@
 //! What the members have said.
 
-use kontiki_api::rpc::{AlarmMember, Member, StatusResponse};
+use kontiki_api::rpc::{AlarmMember, Member};
 
+use crate::status::MemberStatus;
 use crate::trouble::Trouble;
 
 /// The collected reports.
@@ -27,7 +28,7 @@ pub struct Answer {
     pub endpoint: String,
     /// Other addresses of the same place.
     pub aliases: Vec<String>,
-    pub status: Result<StatusResponse, Trouble>,
+    pub status: Result<MemberStatus, Trouble>,
     /// The member that this is about, if it is not the response from `endpoint` itself, but a report about that member.
     pub relayed_for: Option<u64>,
 }
@@ -63,7 +64,7 @@ impl Answer {
     }
 
     /// A report about a member that has not responded itself.
-    pub fn relayed(member: &Member, status: Result<StatusResponse, Trouble>) -> Answer {
+    pub fn relayed(member: &Member, status: Result<MemberStatus, Trouble>) -> Answer {
         Answer { endpoint: member.name.clone(), aliases: Vec::new(), status, relayed_for: Some(member.id) }
     }
 
@@ -73,7 +74,7 @@ impl Answer {
     }
 
     /// The response of a member that was asked by its ID.
-    pub fn of(member: &Member, status: Result<StatusResponse, Trouble>) -> Answer {
+    pub fn of(member: &Member, status: Result<MemberStatus, Trouble>) -> Answer {
         Answer { endpoint: member.name.clone(), aliases: member.client_urls.clone(), status, relayed_for: None }
     }
 }

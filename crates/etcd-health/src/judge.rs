@@ -2,19 +2,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kontiki_api::rpc::{AlarmMember, AlarmType, Member, StatusResponse};
+use kontiki_api::rpc::{AlarmMember, AlarmType, Member};
+use kontiki_health::level::LevelReport;
+use kontiki_health::notice::Notice;
 use kontiki_health::{Remedy, State};
 
 use super::alarms::{self, FREE_SPACE};
-use super::duties::{self, Overdue};
+use super::duties;
 use super::facts::{Answer, Facts};
-use super::messages::{HISTORY_CONFLICT, MemberError, NO_DIRECTORY};
+use super::messages::HISTORY_CONFLICT;
 use super::names::Names;
 use super::observation::{alone, observation, sentence};
 use super::report::{Finding, Report, Role, Row, Subject, Weight};
-use super::standby::{self, Note};
-use super::tenants::{self, Moving};
+use super::status::MemberStatus;
 use super::trouble::{Cause, Trouble, advice};
+use super::{standby, tenants};
 
 /// Number of log entries that a member may be behind without a message, because the members do not respond at the same
 /// moment.
@@ -48,7 +50,9 @@ pub fn judge(facts: &Facts) -> Report {
     let (members, is_listed) = known_members(facts, &answered, &mut findings);
     let leader = agreed_leader(&members, &answered, &mut findings);
     let leader = if is_deposed(leader, &members, &answered, facts) { 0 } else { leader };
-    let rows: Vec<Row> = members.iter().map(|member| row(member, answered.get(&member.id).copied(), leader)).collect();
+    let level = LevelReport::choose(answered.values().filter_map(|status| status.level.as_ref()));
+    let row_of = |member: &Member| row(member, answered.get(&member.id).copied(), leader, level.as_ref());
+    let rows: Vec<Row> = members.iter().map(row_of).collect();
     if !answered.is_empty() {
         unreachable(&members, &answered, facts, &mut findings);
         alarms(facts, &members, &mut findings);
@@ -78,8 +82,8 @@ pub fn judge(facts: &Facts) -> Report {
             Some(answer) => alone(&answer.endpoint),
             None => observation(&sightings, is_listed, facts, &findings),
         });
-    let is_about_tls = |error: &String| matches!(MemberError::read(error), MemberError::PeerTls(_));
-    if answered.values().any(|status| status.errors.iter().any(is_about_tls))
+    let is_about_tls = |notice: &Notice| matches!(notice, Notice::PeerTls { .. });
+    if answered.values().any(|status| status.notices.iter().any(is_about_tls))
         && matches!(verdict.remedy, Some(Remedy::NetworkOf(_) | Remedy::NetworkBetween(_)))
     {
         verdict.action = sentence(PEER_CERTIFICATES);
@@ -110,6 +114,7 @@ pub fn judge(facts: &Facts) -> Report {
         quorum,
         spare,
         writable,
+        level,
         rows,
         findings,
         verdict,
@@ -128,7 +133,7 @@ struct Votes {
 }
 
 impl Votes {
-    fn count(members: &[Member], answered: &BTreeMap<u64, &StatusResponse>, facts: &Facts, is_listed: bool) -> Votes {
+    fn count(members: &[Member], answered: &BTreeMap<u64, &MemberStatus>, facts: &Facts, is_listed: bool) -> Votes {
         let voters = || members.iter().filter(|member| !member.is_learner);
         let (there, silent): (Vec<&Member>, Vec<&Member>) =
             voters().partition(|member| answered.contains_key(&member.id));
@@ -247,17 +252,17 @@ fn way_out(trouble: &Trouble) -> String {
     }
 }
 
-fn cluster(status: &StatusResponse) -> u64 {
+fn cluster(status: &MemberStatus) -> u64 {
     status.header.unwrap_or_default().cluster_id
 }
 
-fn statuses(facts: &Facts) -> impl Iterator<Item = &StatusResponse> {
+fn statuses(facts: &Facts) -> impl Iterator<Item = &MemberStatus> {
     facts.answers.iter().filter_map(|answer| answer.status.as_ref().ok())
 }
 
 /// The latest status of each member of the first endpoint's cluster, from any address. Members of another cluster can have
 /// the same IDs.
-fn by_member(facts: &Facts) -> BTreeMap<u64, &StatusResponse> {
+fn by_member(facts: &Facts) -> BTreeMap<u64, &MemberStatus> {
     let first = statuses(facts).next().map(cluster);
     let answers = statuses(facts).filter(|status| Some(cluster(status)) == first);
     answers.map(|status| (status.header.unwrap_or_default().member_id, status)).collect()
@@ -266,7 +271,7 @@ fn by_member(facts: &Facts) -> BTreeMap<u64, &StatusResponse> {
 /// The members, and true if they are from the cluster's list. Otherwise, they are those that responded.
 fn known_members(
     facts: &Facts,
-    answered: &BTreeMap<u64, &StatusResponse>,
+    answered: &BTreeMap<u64, &MemberStatus>,
     findings: &mut Vec<Finding>,
 ) -> (Vec<Member>, bool) {
     match &facts.members {
@@ -287,7 +292,7 @@ fn known_members(
             ));
         }
     }
-    let member = |(id, status): (&u64, &&StatusResponse)| Member {
+    let member = |(id, status): (&u64, &&MemberStatus)| Member {
         id: *id,
         name: format!("{id:x}"),
         is_learner: status.is_learner,
@@ -302,7 +307,7 @@ fn name_of(members: &[Member], id: u64) -> String {
     member.map_or_else(|| format!("{id:x}"), |member| member.name.clone())
 }
 
-fn agreed_leader(members: &[Member], answered: &BTreeMap<u64, &StatusResponse>, findings: &mut Vec<Finding>) -> u64 {
+fn agreed_leader(members: &[Member], answered: &BTreeMap<u64, &MemberStatus>, findings: &mut Vec<Finding>) -> u64 {
     let newest = answered.values().map(|status| status.raft_term).max().unwrap_or_default();
     let voices = answered.values().filter(|status| status.raft_term == newest && status.leader != 0);
     let leaders: BTreeSet<u64> = voices.map(|status| status.leader).collect();
@@ -344,7 +349,7 @@ fn agreed_leader(members: &[Member], answered: &BTreeMap<u64, &StatusResponse>, 
 
 /// Members go on naming a leader until their election timeout. Without a confirmed read, it counts only if it has
 /// responded, and a quorum may still be following it.
-fn is_deposed(leader: u64, members: &[Member], answered: &BTreeMap<u64, &StatusResponse>, facts: &Facts) -> bool {
+fn is_deposed(leader: u64, members: &[Member], answered: &BTreeMap<u64, &MemberStatus>, facts: &Facts) -> bool {
     let may_follow = |member: &&Member| match answered.get(&member.id) {
         Some(status) => status.leader == leader,
         None => facts.trouble_with(member).is_some_and(Trouble::is_on_this_side),
@@ -355,7 +360,7 @@ fn is_deposed(leader: u64, members: &[Member], answered: &BTreeMap<u64, &StatusR
     has_failed && !(has_quorum && answered.contains_key(&leader))
 }
 
-fn row(member: &Member, status: Option<&StatusResponse>, leader: u64) -> Row {
+fn row(member: &Member, status: Option<&MemberStatus>, leader: u64, level: Option<&LevelReport>) -> Row {
     let role = match status {
         None => Role::Unreachable,
         Some(_) if member.is_learner => Role::Learner,
@@ -367,7 +372,8 @@ fn row(member: &Member, status: Option<&StatusResponse>, leader: u64) -> Row {
         id: member.id,
         name: if member.name.is_empty() { "(unstarted)".into() } else { member.name.clone() },
         role,
-        version: status.version,
+        version: status.version.clone(),
+        release: level.and_then(|level| level.member(&format!("{:x}", member.id))).cloned(),
         db_size: status.db_size,
         quota: status.db_size_quota,
         index: status.raft_index,
@@ -378,7 +384,7 @@ fn row(member: &Member, status: Option<&StatusResponse>, leader: u64) -> Row {
 
 fn unreachable(
     members: &[Member],
-    answered: &BTreeMap<u64, &StatusResponse>,
+    answered: &BTreeMap<u64, &MemberStatus>,
     facts: &Facts,
     findings: &mut Vec<Finding>,
 ) {
@@ -444,8 +450,8 @@ fn unreachable(
     }
 }
 
-fn is_in_conflict(status: &&StatusResponse) -> bool {
-    status.errors.iter().any(|error| matches!(MemberError::read(error), MemberError::HistoryConflict(_)))
+fn is_in_conflict(status: &&MemberStatus) -> bool {
+    status.notices.iter().any(|notice| matches!(notice, Notice::SplitBrain(_)))
 }
 
 fn one_cluster(facts: &Facts, findings: &mut Vec<Finding>) {
@@ -463,7 +469,7 @@ fn one_cluster(facts: &Facts, findings: &mut Vec<Finding>) {
 
 /// Finds members that have the ID of the listed ones' cluster, are not in their list, and lead all the same. They do not talk to
 /// each other, so only a client of both can notice it.
-fn outside_leaders(members: &[Member], answered: &BTreeMap<u64, &StatusResponse>, findings: &mut Vec<Finding>) {
+fn outside_leaders(members: &[Member], answered: &BTreeMap<u64, &MemberStatus>, findings: &mut Vec<Finding>) {
     let leaders = || answered.iter().filter(|(id, status)| status.leader == **id);
     let is_listed = |id: u64| members.iter().any(|member| member.id == id);
     let Some((inside, _)) = leaders().find(|(id, _)| is_listed(**id)) else { return };
@@ -510,11 +516,11 @@ fn lagging(rows: &[Row], leader: u64, findings: &mut Vec<Finding>) {
     }
 }
 
-fn unheard(rows: &[Row], answered: &BTreeMap<u64, &StatusResponse>, facts: &Facts, findings: &mut Vec<Finding>) {
+fn unheard(rows: &[Row], answered: &BTreeMap<u64, &MemberStatus>, facts: &Facts, findings: &mut Vec<Finding>) {
     // What a member says about itself has a finding already.
     let notices_nothing = |row: &&Row| {
         answered.get(&row.id).is_some_and(|status| {
-            status.leader != 0 && status.errors.iter().all(|error| Overdue::read(error).is_some())
+            status.leader != 0 && status.notices.iter().all(|notice| matches!(notice, Notice::DutyOverdue { .. }))
         })
     };
     for row in rows.iter().filter(|row| facts.unheard.contains(&row.id)).filter(notices_nothing) {
@@ -528,7 +534,7 @@ fn unheard(rows: &[Row], answered: &BTreeMap<u64, &StatusResponse>, facts: &Fact
     }
 }
 
-fn links(rows: &[Row], answered: &BTreeMap<u64, &StatusResponse>, facts: &Facts, findings: &mut Vec<Finding>) {
+fn links(rows: &[Row], answered: &BTreeMap<u64, &MemberStatus>, facts: &Facts, findings: &mut Vec<Finding>) {
     let works = |id: &u64| answered.get(id).is_some_and(|status| status.leader != 0) && !facts.unheard.contains(id);
     let name = |id: u64| rows.iter().find(|row| row.id == id).filter(|row| works(&row.id)).map(|row| &row.name);
     let pairs: BTreeSet<_> =
@@ -544,52 +550,52 @@ fn links(rows: &[Row], answered: &BTreeMap<u64, &StatusResponse>, facts: &Facts,
     }
 }
 
-fn own_words(rows: &[Row], answered: &BTreeMap<u64, &StatusResponse>, findings: &mut Vec<Finding>) {
+fn own_words(rows: &[Row], answered: &BTreeMap<u64, &MemberStatus>, findings: &mut Vec<Finding>) {
     for row in rows {
-        let Some(status) = answered.get(&row.id) else { continue };
-        for error in status.errors.iter().filter(|error| Note::read(error).is_none()) {
-            if let Some(overdue) = Overdue::read(error) {
-                findings.push(duties::finding(row, overdue));
-                continue;
-            }
-            let finding = match MemberError::read(error) {
-                // There are separate and more detailed findings for these.
-                MemberError::NoLeader | MemberError::Alarm => continue,
-                MemberError::Tenants(_) if Moving::read(error).is_some() => continue,
-                MemberError::HistoryConflict(text) => split_brain(&row.name, text),
-                MemberError::PeerTls(text) => {
-                    Finding::problem("member-error", format!("{} reports: {text}", row.name), PEER_CERTIFICATES)
-                }
-                MemberError::Tenants(text) if text.starts_with(NO_DIRECTORY) => Finding::problem(
-                    "member-error",
-                    format!("{} cannot serve any tenant except the default one, because it {text}", row.name),
-                    "check the member's log. If replicas have diverged, do not delete any data, and follow \
-                     docs/etcd/runbooks/split-brain.md",
-                ),
-                MemberError::Tenants(text) => Finding::problem(
-                    "member-error",
-                    format!("{} {text}", row.name),
-                    "check the member's log, and run `kontiki tenant list` against that member. The member \
-                     continues to serve its other tenants",
-                ),
-                MemberError::DiskFull(text) => Finding::problem(
-                    "member-error",
-                    format!("{} reports: {text}", row.name),
-                    "free up space on that disk, but do not delete anything in the data directory. The member then \
-                     recovers automatically",
-                ),
-                MemberError::DiskHangs(text) | MemberError::Other(text) => Finding::problem(
-                    "member-error",
-                    format!("{} reports: {text}", row.name),
-                    "check the member's log for details. If the disk is failing, replace the disk and the member",
-                ),
-            };
-            findings.push(finding.about(row.id));
-        }
+        let notices = answered.get(&row.id).into_iter().flat_map(|status| &status.notices);
+        findings.extend(notices.filter_map(|notice| Some(finding_for(row, notice)?.about(row.id))));
     }
 }
 
-fn space(rows: &[Row], answered: &BTreeMap<u64, &StatusResponse>, findings: &mut Vec<Finding>) {
+fn finding_for(row: &Row, notice: &Notice) -> Option<Finding> {
+    let name = &row.name;
+    let reported = |advice: &str| Finding::problem("member-error", format!("{name} reports: {notice}"), advice);
+    let about_some_tenants = |text: String| {
+        let advice = "check the member's log, and run `kontiki tenant list` against that member. The member continues \
+                      to serve its other tenants";
+        Finding::problem("member-error", format!("{name} {text}"), advice)
+    };
+    Some(match notice {
+        // There are separate and more detailed findings for these.
+        Notice::NoLeader | Notice::Alarm(_) | Notice::TenantsMoving { .. } | Notice::Replication { .. } => return None,
+        Notice::DutyOverdue { duty, complaint } => duties::finding(row, duty, complaint),
+        Notice::SplitBrain(text) => split_brain(name, text),
+        Notice::PeerTls { .. } => reported(PEER_CERTIFICATES),
+        Notice::NoDirectory(cause) => Finding::problem(
+            "member-error",
+            format!(
+                "{name} cannot serve any tenant except the default one, because it cannot read the tenant directory: \
+                 {cause}"
+            ),
+            "check the member's log. If replicas have diverged, do not delete any data, and follow \
+             docs/etcd/runbooks/split-brain.md",
+        ),
+        Notice::TenantsUnserved(text) => about_some_tenants(text.clone()),
+        Notice::TenantsLeaderless { count, names } => {
+            let more = if (names.len() as u64) < *count { " and others" } else { "" };
+            about_some_tenants(format!("sees no leader for {count} of the tenants: {}{more}", names.join(", ")))
+        }
+        Notice::DiskFull => reported(
+            "free up space on that disk, but do not delete anything in the data directory. The member then recovers \
+             automatically",
+        ),
+        Notice::DiskHangs | Notice::Other(_) => {
+            reported("check the member's log for details. If the disk is failing, replace the disk and the member")
+        }
+    })
+}
+
+fn space(rows: &[Row], answered: &BTreeMap<u64, &MemberStatus>, findings: &mut Vec<Finding>) {
     for row in rows.iter().filter(|row| answered.contains_key(&row.id) && row.quota > 0) {
         let percent = row.db_size.saturating_mul(100) / row.quota;
         let size = |bytes: i64| kontiki_health::size(u64::try_from(bytes).unwrap_or_default());

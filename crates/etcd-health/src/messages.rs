@@ -3,11 +3,7 @@
 
 use tonic::Status;
 
-/// Begins what a member says about members of another history.
-pub const HISTORY_CONFLICT: &str = "HISTORY CONFLICT";
-
-/// Begins what a member says about a peer that does not accept its certificate, or the reverse.
-pub const PEER_TLS: &str = "kontiki: TLS refuses new connections";
+pub use kontiki_health::notice::entry::SPLIT_BRAIN as HISTORY_CONFLICT;
 
 /// An error of a call that a command treats in a special way.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,48 +74,6 @@ impl Refusal {
     }
 }
 
-/// The error of a member whose write to a log is stalled.
-pub const DISK_HANGS: &str = "kontiki: the disk with this member's log does not respond";
-/// The error of a member that has run out of disk space.
-pub const DISK_FULL: &str = "kontiki: a disk of this member is full";
-
-/// Begins the errors about tenants.
-pub const TENANTS: &str = "kontiki: tenants: ";
-/// Follows [`TENANTS`] if the member serves only the default tenant.
-pub const NO_DIRECTORY: &str = "cannot read the tenant directory";
-
-/// One of the errors in the status of a member.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum MemberError<'a> {
-    NoLeader,
-    Alarm,
-    /// Members have different histories. The text says how to go on.
-    HistoryConflict(&'a str),
-    DiskHangs(&'a str),
-    DiskFull(&'a str),
-    PeerTls(&'a str),
-    /// The member cannot serve some tenants. The text has no prefix.
-    Tenants(&'a str),
-    Other(&'a str),
-}
-
-impl MemberError<'_> {
-    pub fn read(text: &str) -> MemberError<'_> {
-        // An alarm is a message in the text form of protobuf, which omits an ID of zero and varies its spaces.
-        let first_but_id = text.split_whitespace().find(|field| !field.starts_with("memberID:"));
-        match text {
-            "etcdserver: no leader" => MemberError::NoLeader,
-            DISK_HANGS => MemberError::DiskHangs(text),
-            DISK_FULL => MemberError::DiskFull(text),
-            _ if text.starts_with(PEER_TLS) => MemberError::PeerTls(text),
-            _ if text.starts_with(TENANTS) => MemberError::Tenants(&text[TENANTS.len()..]),
-            _ if text.starts_with(HISTORY_CONFLICT) => MemberError::HistoryConflict(text),
-            _ if first_but_id.is_some_and(|field| field.starts_with("alarm:")) => MemberError::Alarm,
-            _ => MemberError::Other(text),
-        }
-    }
-}
-
 /// Why a member knows no leader, according to the reason in its response to `/health`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NoLeader<'a> {
@@ -134,25 +88,5 @@ impl NoLeader<'_> {
     pub fn read(reason: &str) -> Option<NoLeader<'_>> {
         let detail = reason.strip_prefix("RAFT NO LEADER")?.trim_start_matches(": ");
         Some(if detail.starts_with(HISTORY_CONFLICT) { NoLeader::OtherHistory(detail) } else { NoLeader::Alone })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn errors_of_members_are_told_apart_by_their_form_and_not_by_a_word() {
-        let cases = [
-            ("etcdserver: no leader", MemberError::NoLeader),
-            ("memberID:7 alarm:NOSPACE ", MemberError::Alarm),
-            ("memberID:7  alarm:CORRUPT", MemberError::Alarm),
-            ("alarm:NOSPACE ", MemberError::Alarm),
-            ("HISTORY CONFLICT: it has no leader", MemberError::HistoryConflict("HISTORY CONFLICT: it has no leader")),
-            ("cannot read the alarm: disk", MemberError::Other("cannot read the alarm: disk")),
-        ];
-        for (text, expected) in cases {
-            assert_eq!(MemberError::read(text), expected);
-        }
     }
 }

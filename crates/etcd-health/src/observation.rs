@@ -1,12 +1,13 @@
 //! Puts the reports of the members into the terms of the [health status](kontiki_health).
 
-use kontiki_api::rpc::{Member, StatusResponse};
+use kontiki_api::rpc::Member;
+use kontiki_health::notice::Notice;
 use kontiki_health::runbooks::etcd::QUORUM_LOST;
 use kontiki_health::{Condition, Group, Observation};
 
 use super::facts::Facts;
-use super::messages::MemberError;
 use super::report::{Finding, Weight};
+use super::status::MemberStatus;
 use super::trouble::{Cause, Trouble};
 use super::{standby, tenants};
 
@@ -15,17 +16,14 @@ fn recovery() -> String {
 }
 
 /// A member, and its status or why there is none.
-pub type Sighting<'a> = (&'a Member, Result<&'a StatusResponse, Option<&'a Trouble>>);
+pub type Sighting<'a> = (&'a Member, Result<&'a MemberStatus, Option<&'a Trouble>>);
 
 /// `is_listed` is false if `members` are only those that have answered.
 pub fn observation(members: &[Sighting<'_>], is_listed: bool, facts: &Facts, findings: &[Finding]) -> Observation {
-    let is_full = |status: &StatusResponse| {
-        status.errors.iter().any(|error| matches!(MemberError::read(error), MemberError::DiskFull(_)))
-    };
+    let is_full = |status: &MemberStatus| status.has(&Notice::DiskFull);
     let member = |(member, status): &Sighting<'_>| {
-        let hangs = |error: &String| matches!(MemberError::read(error), MemberError::DiskHangs(_));
         let condition = match status {
-            Ok(status) if status.errors.iter().any(hangs) => Condition::DiskHangs,
+            Ok(status) if status.has(&Notice::DiskHangs) => Condition::DiskHangs,
             Ok(status) if is_full(status) => Condition::DiskFull,
             Ok(status) if status.leader == 0 || facts.unheard.contains(&member.id) => Condition::CutOff,
             Ok(_) if facts.hidden_by(member).is_some() => Condition::Hidden,
@@ -68,7 +66,7 @@ pub fn observation(members: &[Sighting<'_>], is_listed: bool, facts: &Facts, fin
     });
     let place = |id| members.iter().position(|(member, _)| member.id == id);
     // A member that has lost touch with the cluster may have missed the end of a membership change.
-    let informed: Vec<&StatusResponse> = members
+    let informed: Vec<&MemberStatus> = members
         .iter()
         .filter(|(member, _)| !facts.unheard.contains(&member.id))
         .filter_map(|(_, status)| status.ok())

@@ -1,5 +1,7 @@
 //! What is known about a cluster, and what is wrong with it.
 
+use kontiki_health::level::{LevelReport, MemberRelease};
+
 /// The result for the whole cluster.
 #[derive(Debug)]
 pub struct Report {
@@ -17,6 +19,8 @@ pub struct Report {
     pub spare: Option<usize>,
     /// Whether the cluster accepts writes, if that is known.
     pub writable: Option<bool>,
+    /// `None` if no member that has responded has feature levels.
+    pub level: Option<LevelReport>,
     pub rows: Vec<Row>,
     /// The most serious ones are first.
     pub findings: Vec<Finding>,
@@ -29,7 +33,9 @@ pub struct Row {
     pub id: u64,
     pub name: String,
     pub role: Role,
+    /// The version of etcd that the member reports.
     pub version: String,
+    pub release: Option<MemberRelease>,
     pub db_size: i64,
     pub quota: i64,
     pub index: u64,

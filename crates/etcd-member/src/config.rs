@@ -118,6 +118,8 @@ pub struct ServerConfig {
     pub learners_max: usize,
     /// Learners vote as soon as they have caught up.
     pub promotes_learners: bool,
+    /// The feature level does not rise.
+    pub holds_feature_level: bool,
     /// Health is degraded with fewer voters.
     pub expected_voters: usize,
     /// The member clears its own alarm NOSPACE.
@@ -218,6 +220,7 @@ impl ServerConfig {
             slow_apply: settings.duration("warning-apply-duration"),
             learners_max: bounded(settings, "max-learners", 0, 1 << 16)? as usize,
             expected_voters: bounded(settings, "expected-voters", 0, 1 << 16)? as usize,
+            holds_feature_level: settings.switch("hold-feature-level"),
             promotes_learners: settings.switch("auto-promote-learners"),
             disarms_no_space: settings.switch("auto-disarm-nospace"),
             strict_reconfig_check: settings.switch("strict-reconfig-check"),

@@ -8,6 +8,8 @@
 
 pub mod duty;
 mod judge;
+pub mod level;
+pub mod notice;
 mod observation;
 pub mod runbooks;
 mod size;

@@ -104,6 +104,7 @@ pub fn run(args: &SimArgs) -> ExitCode {
             (kontiki_sim::etcd::recovery::PROFILE, kontiki_sim::etcd::recovery::ABOUT),
             (kontiki_sim::etcd::standby::PROFILE, kontiki_sim::etcd::standby::ABOUT),
             (kontiki_sim::etcd::FOLLOW_UPS, kontiki_sim::etcd::ABOUT_FOLLOW_UPS),
+            (kontiki_sim::etcd::releases::PROFILE, kontiki_sim::etcd::releases::ABOUT),
         ];
         let all = of_store.iter().chain(GroupsProfile::NAMES).chain(&others);
         let lines: String = all.map(|(name, about)| format!("{name:<12} {about}\n")).collect();

@@ -4,9 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use kontiki_etcd_health::duties::Overdue;
-use kontiki_etcd_health::standby::Note;
 use kontiki_health::duty::{Duties, Duty, Status};
+use kontiki_health::notice::Notice;
 use kontiki_kv::standby::{Phase, Role};
 use kontiki_rpc_server::certificates::renewal_status;
 use kontiki_tls::CertificateInUse;
@@ -59,14 +58,14 @@ impl DutyReport {
         DutyReport { duties, certificates, now }
     }
 
-    /// The overdue duties, as entries for the errors of a status.
-    pub fn errors(&self) -> impl Iterator<Item = String> {
-        self.duties.overdue().map(|(duty, complaint)| Overdue { name: duty.name(), complaint: &complaint }.to_string())
+    /// The overdue duties.
+    pub fn notices(&self) -> impl Iterator<Item = Notice> {
+        self.duties.overdue().map(|(duty, complaint)| Notice::DutyOverdue { duty: duty.name().to_owned(), complaint })
     }
 }
 
-/// The replications of a store and of its tenants, as entries for the errors of a status.
-pub(crate) fn standby_notes(server: &Server) -> Vec<String> {
+/// The replications of a store and of its tenants.
+pub(crate) fn standby_notices(server: &Server) -> Vec<Notice> {
     let store = &server.store;
     let this = if server.tenant.is_some() { "this tenant" } else { "this cluster" };
     let own = store.standby_summary().map(|summary| (this.to_owned(), summary, true));
@@ -79,7 +78,7 @@ pub(crate) fn standby_notes(server: &Server) -> Vec<String> {
             Role::Standby => format!("{subject} is a read-only standby: {summary}"),
             Role::SourceOfEtcd => format!("{subject} keeps an etcd up to date: {summary}"),
         };
-        notes.push(Note { is_read_only: is_own && summary.role == Role::Standby, text: &text }.to_string());
+        notes.push(Notice::Replication { is_read_only: is_own && summary.role == Role::Standby, text });
     }
     notes
 }

@@ -116,6 +116,7 @@ pub(crate) fn tenant(error: TenantError) -> Status {
         TenantError::NotFound(_) | TenantError::NotDeleted(_) => Code::NotFound,
         TenantError::Exists(_) => Code::AlreadyExists,
         TenantError::Invalid(_) | TenantError::Snapshot(_) => Code::InvalidArgument,
+        TenantError::LevelTooLow(_) => Code::FailedPrecondition,
         TenantError::Unavailable(_) => Code::Unavailable,
     };
     Status::new(code, format!("kontiki: {error}"))

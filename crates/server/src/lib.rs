@@ -37,7 +37,6 @@ mod serve;
 mod services;
 mod share;
 mod shared;
-mod standby_support;
 mod tenant_call;
 mod tenant_connections;
 mod tenant_names;

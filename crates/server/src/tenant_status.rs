@@ -3,15 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kontiki_code_size::ColdSort;
-use kontiki_etcd_health::messages::{DISK_FULL, DISK_HANGS, NO_DIRECTORY, TENANTS};
-use kontiki_etcd_health::tenants::{Moving, leaderless_error};
+use kontiki_health::notice::Notice;
 use kontiki_store::Store;
 use kontiki_store::tenants::Host;
 
 /// The result of the last look at all tenants. A look takes too long to repeat it for each request.
 #[derive(Debug, Default)]
 pub(crate) struct TenantStatus {
-    troubles: Vec<String>,
+    troubles: Vec<Notice>,
     /// The names of the tenants without a leader.
     leaderless: BTreeSet<String>,
     voter_sets: BTreeMap<Vec<u64>, u64>,
@@ -24,34 +23,41 @@ impl TenantStatus {
         let directory = host.directory_replica();
         let mut troubles = Vec::new();
         if let Some(why) = directory.trouble {
-            troubles.push(format!("{TENANTS}{NO_DIRECTORY}: {why}"));
+            troubles.push(Notice::NoDirectory(why));
         }
         if figures.troubled > 0 {
-            troubles.push(format!("{TENANTS}cannot serve {} of the tenants", figures.troubled));
+            troubles.push(Notice::TenantsUnserved(format!("cannot serve {} of the tenants", figures.troubled)));
         }
         // The default tenant notices these only when it writes, which it may never do.
         let disk = host.disk_condition();
-        troubles.extend(disk.is_full.then(|| DISK_FULL.to_owned()));
-        troubles.extend(disk.is_stalled.then(|| DISK_HANGS.to_owned()));
+        troubles.extend(disk.is_full.then_some(Notice::DiskFull));
+        troubles.extend(disk.is_stalled.then_some(Notice::DiskHangs));
         // A short election is no trouble, so a tenant must lack a leader at two looks in a row.
         let leaderless = if figures.leaderless > 0 { host.leaderless_names() } else { BTreeSet::new() };
         let lasting: BTreeSet<&str> = leaderless.intersection(&self.leaderless).map(String::as_str).collect();
         if lasting.len() as u64 > figures.troubled && directory.leader.is_some() {
-            troubles.push(leaderless_error(&lasting));
+            troubles.push(Notice::leaderless(&lasting));
         }
         TenantStatus { troubles, leaderless, voter_sets: figures.voter_sets }
     }
 
-    /// The errors for the member's status.
-    pub fn errors(&self, cluster: &Store) -> Vec<String> {
-        let mut errors = self.troubles.clone();
+    /// The notices for the member's status.
+    pub fn notices(&self, cluster: &Store) -> Vec<Notice> {
+        let mut notices = self.troubles.clone();
         // The last look is trusted only to show that nothing is moving. Voters that have been demoted since then would
         // look like a lost quorum.
         if !moving(&self.voter_sets, cluster).is_empty() {
-            errors.extend(moving_now(cluster).iter().map(Moving::to_string));
+            let notice = |Moving { groups, voters }| Notice::TenantsMoving { groups, voters };
+            notices.extend(moving_now(cluster).into_iter().map(notice));
         }
-        errors
+        notices
     }
+}
+
+/// Raft groups of tenants that have the same voters.
+struct Moving {
+    groups: u64,
+    voters: Vec<u64>,
 }
 
 /// The groups whose voters are not the cluster's.

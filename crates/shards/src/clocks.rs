@@ -3,18 +3,19 @@
 //! Every store tells the leader of placement what its clock shows, hears the same of the others, and [judges](judge) what
 //! time it is. Until the next comparison it carries that time forward with its monotonic clock, which nobody sets. A wall
 //! clock that moves against the monotonic one has jumped, and then the store knows no time until it has compared again.
+//!
+//! Values expire by the earliest time, and their lives begin at the latest. So none ends early, whichever clock is right.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use kontiki_code_size::{ColdSort, CollectTree};
+use kontiki_code_size::CollectTree;
+pub use kontiki_world::agreed_time::Time;
+use kontiki_world::agreed_time::{self, agree};
 use serde::{Deserialize, Serialize};
 
 use crate::api::StoreId;
 use crate::bug::{self, planted};
-
-/// Clocks agree if they differ by at most so many milliseconds. That covers the way of a reading through the network.
-pub const TOLERANCE_MS: u64 = 3_000;
 
 /// A store that is alone cannot check its clock when it starts with data. For this long it only hides expired values.
 pub const PROBATION: Duration = Duration::from_secs(3_600);
@@ -35,15 +36,6 @@ pub struct Report {
     pub age_ms: u64,
     /// It is carried forward to now.
     pub reading: Option<Reading>,
-}
-
-/// The time of day lies between these two. They are equal if the stores agree.
-///
-/// Values expire by the earliest time, and their lives begin at the latest. So none ends early, whichever clock is right.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Time {
-    pub earliest_ms: u64,
-    pub latest_ms: u64,
 }
 
 /// What a store knows about the time.
@@ -68,32 +60,11 @@ struct Comparison {
     time: Time,
 }
 
-fn agree(one: u64, other: u64) -> bool {
-    one.abs_diff(other) <= TOLERANCE_MS
-}
-
 impl Reading {
     /// What the clocks show so many milliseconds later.
     pub fn after(self, millis: u64) -> Reading {
         let carried_ms = self.carried_ms.map(|time| time.saturating_add(millis));
         Reading { wall_ms: self.wall_ms.saturating_add(millis), carried_ms }
-    }
-}
-
-impl Time {
-    fn exactly(millis: u64) -> Time {
-        Time { earliest_ms: millis, latest_ms: millis }
-    }
-
-    /// The span of some times, or the earliest one if they agree.
-    fn covering(times: impl Iterator<Item = u64> + Clone) -> Option<Time> {
-        let (earliest_ms, latest_ms) = (times.clone().min()?, times.max()?);
-        Some(if agree(earliest_ms, latest_ms) { Time::exactly(earliest_ms) } else { Time { earliest_ms, latest_ms } })
-    }
-
-    /// The one time, if the stores agree.
-    pub fn agreed(self) -> Option<u64> {
-        (self.earliest_ms == self.latest_ms).then_some(self.earliest_ms)
     }
 }
 
@@ -112,24 +83,9 @@ impl Comparison {
     }
 }
 
-/// What time it is, by the readings of a cluster with `stores` stores. `is_complete` says that no more will come.
 fn judge(readings: &[Reading], stores: usize, is_complete: bool) -> Option<Time> {
-    let mut walls: Vec<u64> = readings.iter().map(|reading| reading.wall_ms).collect();
-    walls.cold_sort();
-    // If most clocks agree, the one in the middle is among them. One clock alone is no majority: nothing confirms it.
-    let middle = *walls.get(walls.len().saturating_sub(1) / 2)?;
-    let agreeing = walls.iter().filter(|wall| agree(**wall, middle)).count();
-    if agreeing >= 2 && 2 * agreeing > if is_complete { walls.len() } else { stores } {
-        return Some(Time::exactly(middle));
-    }
-    // Without a majority, clocks that have not jumped since they were confirmed count for more than the others.
-    let steady = readings.iter().filter(|it| it.carried_ms.is_some_and(|carried| agree(carried, it.wall_ms)));
-    let by_steady = Time::covering(steady.map(|reading| reading.wall_ms));
-    if by_steady.is_some() || !is_complete {
-        return by_steady;
-    }
-    Time::covering(readings.iter().filter_map(|reading| reading.carried_ms))
-        .or_else(|| Time::covering(walls.iter().copied()))
+    let plain = |&Reading { wall_ms, carried_ms }: &Reading| agreed_time::Reading { wall_ms, carried_ms };
+    agreed_time::judge(&readings.iter().map(plain).collect::<Vec<_>>(), stores, is_complete)
 }
 
 impl Clocks {

@@ -45,6 +45,8 @@ mod upkeep;
 pub use api::*;
 pub use bootstrap::{NextStep, Standing};
 pub use client::{Changes, Client, Feed, RawClient, Transaction, TxnError, TxnOptions};
+#[doc(hidden)]
+pub use kontiki_engine::level::SUPPORTED_LEVEL;
 pub use machine::Machine;
 #[cfg(unix)]
 #[doc(hidden)]

@@ -53,6 +53,8 @@ mod health;
 #[cfg(feature = "etcd")]
 mod lesson;
 #[cfg(feature = "etcd")]
+mod level_records;
+#[cfg(feature = "etcd")]
 mod many;
 pub mod marks;
 pub mod mistakes;

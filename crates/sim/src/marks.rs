@@ -15,12 +15,14 @@ use std::time::Duration;
 use crate::observation::{Checker, Observation, Violation};
 
 pub use names::{
-    ALL, ASLEEP, BACKUPS, FOLLOW_UP, NOT_REQUIRED, RECOVERY, RESTORES, SHARDS, STANDBY, TENANT_RESTORES, TENANTS,
+    ALL, ASLEEP, BACKUPS, FOLLOW_UP, LEVELS, NOT_REQUIRED, RECOVERY, RESTORES, SHARDS, STANDBY, TENANT_RESTORES,
+    TENANTS,
 };
 
 /// The marks that a large number of runs must reach together, as in CI.
 pub fn required() -> impl Iterator<Item = &'static str> {
-    let of_other_profiles = [ASLEEP, BACKUPS, FOLLOW_UP, RECOVERY, RESTORES, SHARDS, STANDBY, TENANT_RESTORES, TENANTS];
+    let of_other_profiles =
+        [ASLEEP, BACKUPS, FOLLOW_UP, LEVELS, RECOVERY, RESTORES, SHARDS, STANDBY, TENANT_RESTORES, TENANTS];
     let is_of_store = move |name: &&str| of_other_profiles.iter().all(|prefix| !name.starts_with(prefix));
     let of_store = ALL.iter().map(|(name, _)| *name).filter(is_of_store);
     of_store.filter(|name| NOT_REQUIRED.iter().all(|(other, _)| other != name))
@@ -54,6 +56,11 @@ pub fn required_of_tenants() -> impl Iterator<Item = &'static str> {
 /// The marks that a number of runs of the profile `standby` must reach together.
 pub fn required_of_standby() -> impl Iterator<Item = &'static str> {
     ALL.iter().map(|(name, _)| *name).filter(|name| name.starts_with(STANDBY))
+}
+
+/// The marks that a number of runs of the profile `levels` must reach together.
+pub fn required_of_levels() -> impl Iterator<Item = &'static str> {
+    ALL.iter().map(|(name, _)| *name).filter(|name| name.starts_with(LEVELS))
 }
 
 /// How often each mark was reached.
@@ -125,8 +132,12 @@ mod tests {
         let not_required = NOT_REQUIRED.iter().map(|(name, _)| name).collect::<BTreeSet<_>>().len();
         let of_others = required_of_groups().chain(required_of_shards()).chain(required_of_tenants());
         let with_backups = [RECOVERY, RESTORES, TENANT_RESTORES].into_iter().flat_map(required_with_backups);
-        let of_any: BTreeSet<&str> =
-            required().chain(of_others).chain(with_backups).chain(required_of_standby()).collect();
+        let of_any: BTreeSet<&str> = required()
+            .chain(of_others)
+            .chain(with_backups)
+            .chain(required_of_standby())
+            .chain(required_of_levels())
+            .collect();
         assert_eq!(of_any.len() + not_required, ALL.len(), "whatever is not required is a mark");
     }
 

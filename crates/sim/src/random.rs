@@ -32,4 +32,6 @@ pub(crate) mod purpose {
     #[cfg(feature = "etcd")]
     pub const STALE_ACTORS: u64 = 11;
     pub const WORKERS: u64 = 12;
+    #[cfg(feature = "etcd")]
+    pub const RELEASES: u64 = 13;
 }

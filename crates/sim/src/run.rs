@@ -11,6 +11,7 @@ use kontiki_store::GROUP;
 use crate::checkers;
 use crate::cluster::Cluster;
 use crate::etcd::checks::{self, Limits};
+use crate::etcd::releases::{self, Releases};
 use crate::etcd::{EtcdSubject, EtcdWitness, FOLLOW_UPS, History, LEASE_ERROR, Mix, Replay};
 use crate::etcd::{recovery, standby};
 use crate::many;
@@ -73,6 +74,7 @@ fn plan(order: &Order) -> Result<Plan, OrderError> {
         None if order.profile == tenants::RECOVERY_PROFILE => Plan::draw_for_tenants(order.seed).with_correct_clocks(),
         None if order.profile == recovery::PROFILE => Plan::draw_for_etcd_recovery(order.seed),
         None if order.profile == standby::PROFILE => Plan::draw_for_standby(order.seed),
+        None if order.profile == releases::PROFILE => releases::plan(order.seed),
         None if order.profile == mistakes::PROFILE => mistakes::plan(order.seed),
         None if order.profile == shards::MISTAKES => {
             Plan { script: Script::default(), ..Plan::draw_for_shards(order.seed) }
@@ -131,7 +133,9 @@ pub fn run(order: &Order, on_line: Option<&mut dyn FnMut(&Line)>) -> Result<Repo
     let mix = if order.profile == Profile::Storm.name() { Mix::storm(order.seed) } else { Mix::drawn(order.seed) };
     let marks = SharedMarks::default();
     let has_follow_ups = order.profile == FOLLOW_UPS;
-    let subject = EtcdSubject::new(mix).tell_marks(marks.clone()).ask_deposed_leaders(has_follow_ups);
+    let releases = (order.profile == releases::PROFILE).then(|| Releases::new(&plan, marks.clone()));
+    let subject =
+        EtcdSubject::new(mix).tell_marks(marks.clone()).ask_deposed_leaders(has_follow_ups).with_releases(releases);
     let mut run = Run { on_line, recovery, search_given_up: false };
     let mut report =
         Report { seed: order.seed, profile: order.profile.clone(), members: plan.founders, ..Report::default() };

@@ -194,10 +194,8 @@ pub(crate) enum Key {
     Certificate(String),
     /// The [`NameHistory`] of a tenant's name.
     NameHistory(String),
-    /// A member has run a version that can read fences.
-    ReadsFences(u64),
-    /// All members have.
-    HasFences,
+    /// All members have run release 0.1.3, which writes this key instead of raising the feature level.
+    LegacyFences,
     /// The [`BackupTokens`] of a tenant.
     BackupTokens(u64),
 }
@@ -215,13 +213,12 @@ impl Key {
             Key::Fence(id) => format!("fence/{id:x}"),
             Key::Certificate(name) => format!("certificate/{name}"),
             Key::NameHistory(name) => format!("name-history/{name}"),
-            Key::ReadsFences(member) => format!("reads-fences/{member:x}"),
-            Key::HasFences => "has-fences/".to_owned(),
+            Key::LegacyFences => "has-fences/".to_owned(),
             Key::BackupTokens(id) => format!("backup-tokens/{id:x}"),
         })
     }
 
-    /// None for a key of a later version.
+    /// None for a key that this release does not use.
     pub fn read(key: &[u8]) -> Option<Key> {
         let (kind, rest) = std::str::from_utf8(key).ok()?.split_once('/')?;
         let id = || u64::from_str_radix(rest, 16).ok();
@@ -236,8 +233,7 @@ impl Key {
             "fence" => id().map(Key::Fence),
             "certificate" => Some(Key::Certificate(rest.to_owned())),
             "name-history" => Some(Key::NameHistory(rest.to_owned())),
-            "reads-fences" => id().map(Key::ReadsFences),
-            "has-fences" => Some(Key::HasFences),
+            "has-fences" => Some(Key::LegacyFences),
             "backup-tokens" => id().map(Key::BackupTokens),
             _ => None,
         }
@@ -263,8 +259,7 @@ pub(crate) struct Catalog {
     pub bindings: BTreeMap<String, (Binding, i64)>,
     /// With the revision of their last change.
     pub name_histories: BTreeMap<String, (NameHistory, i64)>,
-    pub reads_fences: BTreeSet<u64>,
-    pub has_fences: bool,
+    pub has_legacy_fences: bool,
     /// With the revision of their last change.
     pub backup_tokens: BTreeMap<u64, (BackupTokens, i64)>,
 }
@@ -304,8 +299,7 @@ impl Catalog {
             Key::Fence(id) => set(&mut self.fences, id, read(value).map(|request| (request, revision))),
             Key::Certificate(name) => set(&mut self.bindings, name, read(value).map(|binding| (binding, revision))),
             Key::NameHistory(name) => set(&mut self.name_histories, name, read(value).map(|it| (it, revision))),
-            Key::ReadsFences(member) => self.reads_fences.extend(value.map(|_| member)),
-            Key::HasFences => self.has_fences = value.is_some(),
+            Key::LegacyFences => self.has_legacy_fences = value.is_some(),
             Key::BackupTokens(id) => set(&mut self.backup_tokens, id, read(value).map(|tokens| (tokens, revision))),
         }
     }

@@ -63,6 +63,7 @@ mod error;
 mod fence;
 mod inspect;
 mod leases;
+mod level;
 mod link;
 mod machine;
 mod mailbox;
@@ -106,6 +107,8 @@ pub use inspect::{
 };
 pub use kontiki_kv::{FeatureLevel, StateReport};
 pub use kontiki_transport::Listener as PeerListener;
+#[doc(hidden)]
+pub use level::{Feature, HOLD_FLAG};
 pub use link::Applied;
 pub use machine::StoreMachine;
 pub use options::{
@@ -120,7 +123,9 @@ pub use snapshot_file::{
     RestoreOptions, Restored, SnapshotBlob, SnapshotError, SnapshotFile, SnapshotHeader, SnapshotOrigin,
     SnapshotStream, SnapshotSummary, offline_snapshot, restore,
 };
-pub use start::{MemberParts, Opened, open};
+#[doc(hidden)]
+pub use start::open_with_policy;
+pub use start::{MemberParts, Opened, StartOptions, open};
 pub use status::{Conflict, HISTORY_CONFLICT, HistogramSnapshot, Leadership, PeerStatistics, Statistics, Status};
 pub use store::{Caller, ChangeAuth, DowngradeAction, FEATURE_LEVEL, LeaseTimeToLive, MemberChanged, Store};
 pub use watch::{

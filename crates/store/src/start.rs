@@ -6,6 +6,7 @@ use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use kontiki_engine::level::{LevelPolicy, Levels};
 use kontiki_engine::{Engine, EngineError, Event, GroupStart, Inbox, Runtime, StateMachine, Timings};
 use kontiki_kv::{Kv, Options as KvOptions};
 use kontiki_log::{Contents, Finding, Log};
@@ -21,6 +22,7 @@ use crate::duties::PeerTls;
 use crate::entry::GROUP;
 use crate::environment::{Dialing, Peers, Surroundings};
 use crate::error::{StartError, StopReason};
+use crate::level;
 use crate::link::Link;
 use crate::machine::{Discard, MachineOptions, StoreMachine};
 use crate::membership::{MemberList, addresses};
@@ -47,6 +49,16 @@ pub(crate) mod logged_urls;
 pub(crate) mod rebuilding;
 mod rejections;
 
+/// Further options for starting a member. Begin with the default, and change what you need.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct StartOptions {
+    /// The local address of connections to other members.
+    pub local_address: Option<IpAddr>,
+    /// `--hold-feature-level`.
+    pub holds_feature_level: bool,
+}
+
 impl Store {
     /// Starts a member. Must be called in a tokio runtime. Connections and tasks run there, and the engine has its own
     /// threads.
@@ -63,19 +75,29 @@ impl Store {
     /// # Errors
     /// As for [`Store::start`].
     pub async fn start_from(options: Options, local_address: Option<IpAddr>) -> Result<Store, StartError> {
-        Store::start_boxed(options, local_address).await
+        Store::start_with(options, StartOptions { local_address, ..StartOptions::default() }).await
+    }
+
+    /// Starts a member with further options.
+    ///
+    /// # Errors
+    /// As for [`Store::start`].
+    pub async fn start_with(options: Options, further: StartOptions) -> Result<Store, StartError> {
+        Store::start_boxed(options, further).await
     }
 
     /// A future is compiled in the crate that makes a trait object of it. Without this, that would be the crate of each caller.
     #[inline(never)]
     fn start_boxed(
         options: Options,
-        local_address: Option<IpAddr>,
+        further: StartOptions,
     ) -> Pin<Box<dyn Future<Output = Result<Store, StartError>> + Send>> {
-        Box::pin(Store::open_and_start(options, local_address))
+        Box::pin(Store::open_and_start(options, further))
     }
 
-    async fn open_and_start(options: Options, local_address: Option<IpAddr>) -> Result<Store, StartError> {
+    async fn open_and_start(options: Options, further: StartOptions) -> Result<Store, StartError> {
+        let StartOptions { local_address, holds_feature_level } = further;
+        let policy = LevelPolicy { is_held: holds_feature_level, ..LevelPolicy::default() };
         let environment = Surroundings::real();
         data_dir::check(&options.data_dir, &Paths::of(&options))?;
         let dialing = Dialing { connector: options.peer_connector.clone(), local_address };
@@ -83,7 +105,7 @@ impl Store {
         // This reads files and may replay a log, so it must not block a thread that serves connections.
         let opened = tokio::task::spawn_blocking(move || {
             Paths::of(&options).make_private(&options.data_dir)?;
-            let opened = open_as(options, joined, environment)?;
+            let opened = open_as(options, joined, environment, policy)?;
             data_dir::make_familiar(&opened.options);
             Ok::<Opened, StartError>(opened)
         });
@@ -105,6 +127,7 @@ pub struct Opened {
     lock: Arc<DirectoryLock>,
     marker: Option<StartedMarker>,
     engine: Engine<StoreMachine>,
+    levels: Levels,
     link: Arc<Link>,
     environment: Surroundings,
     waits: SpaceWaits,
@@ -171,10 +194,27 @@ async fn join(options: &Options, dialing: &Dialing) -> Result<Option<Joined>, St
 /// # Errors
 /// As for [`Store::start`].
 pub fn open(options: Options, environment: Surroundings) -> Result<Opened, StartError> {
-    open_as(options, None, environment)
+    open_with_policy(options, environment, LevelPolicy::default())
 }
 
-fn open_as(mut options: Options, joined: Option<Joined>, mut environment: Surroundings) -> Result<Opened, StartError> {
+/// The same for the simulator, whose members support different feature levels.
+///
+/// # Errors
+/// As for [`Store::start`].
+pub fn open_with_policy(
+    options: Options,
+    environment: Surroundings,
+    policy: LevelPolicy,
+) -> Result<Opened, StartError> {
+    open_as(options, None, environment, policy)
+}
+
+fn open_as(
+    mut options: Options,
+    joined: Option<Joined>,
+    mut environment: Surroundings,
+    policy: LevelPolicy,
+) -> Result<Opened, StartError> {
     let Surroundings { disk, entropy, .. } = &environment;
     let auth = auth::Settings::new(&options.auth, &environment)?;
     let paths = Paths::of(&options);
@@ -182,7 +222,8 @@ fn open_as(mut options: Options, joined: Option<Joined>, mut environment: Surrou
         let path = path.to_owned();
         move |source| StartError::Io { action, path, source }
     };
-    if !disk.exists(&paths.identity).map_err(io("access", &paths.identity))? {
+    // This refuses a directory from a later feature level before anything in it is changed.
+    if Identity::read_supporting(&**disk, &paths.identity, policy.supported)?.is_none() {
         if options.force_new_cluster {
             return Err(force::nothing_to_force(&options));
         }
@@ -193,7 +234,7 @@ fn open_as(mut options: Options, joined: Option<Joined>, mut environment: Surrou
     environment.disk = lock.fence(environment.disk);
     let Surroundings { disk, clock, entropy, aside, .. } = &environment;
     options.force_new_cluster = force::is_wanted(&**disk, &options, &paths)?;
-    let mut identity = claim::identify(disk, &options, &paths, &lock, joined.as_ref(), &**entropy)?;
+    let mut identity = claim::identify(disk, &options, &paths, &lock, joined.as_ref(), &**entropy, policy.supported)?;
     disk.create_dir_all(&paths.log).map_err(io("create", &paths.log))?;
     let log_options = options.tuning.log;
     let (log, mut recovered) = Log::open(disk.clone(), &paths.log, log_identity(&identity), log_options)?;
@@ -245,7 +286,9 @@ fn open_as(mut options: Options, joined: Option<Joined>, mut environment: Surrou
         identity.take_name(&options, &member_list(&engine, &link, &identity, &options)?)?;
         claim::rename(disk, &paths, &identity);
     }
-    Ok(Opened { options, auth, identity, lineage, boot, lock, marker, engine, link, environment, waits })
+    let levels = level::open(&identity, disk.clone(), paths.identity, policy, boot);
+    engine.use_levels(&levels);
+    Ok(Opened { options, auth, identity, lineage, boot, lock, marker, engine, levels, link, environment, waits })
 }
 
 /// The members, by everything that is known before the start.
@@ -318,7 +361,7 @@ impl Opened {
     /// Assembles the parts of the store, with the connections to the others.
     #[must_use]
     pub fn assemble(self, peers: Arc<dyn Peers>, inbox: Arc<Inbox<StoreMachine>>) -> MemberParts {
-        let Opened { options, auth, identity, lock, marker, mut engine, link, environment, waits, .. } = self;
+        let Opened { options, auth, identity, lock, marker, mut engine, levels, link, environment, waits, .. } = self;
         let timings = Arc::new(Timings::default());
         let parts = Parts {
             data_dir: options.data_dir.clone(),
@@ -338,6 +381,7 @@ impl Opened {
             running: Mutex::new(None),
             auth,
             identity,
+            levels,
             environment,
         };
         let store = Store::of(Arc::new(parts));
@@ -492,6 +536,15 @@ impl Opened {
             path: self.options.data_dir.clone(),
             source,
         })?;
+        let levels = self.levels.clone();
+        let configuration = self.link.configuration.subscribe();
+        transport.require_level(move || {
+            // Only a member that has never started can join. An old member that was forced to continue alone asks too, and
+            // needs the list to detect the split brain.
+            let members = Arc::clone(&configuration.borrow());
+            let is_awaited = |id: &NodeId| members.attributes(*id).incarnation.is_none();
+            if members.members().iter().any(is_awaited) { levels.record().promised.number } else { 0 }
+        });
         transport.dial_from(dialing.local_address);
         transport.set_own_addresses(own_addresses);
         transport.set_peers(peers);

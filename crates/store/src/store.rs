@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use kontiki_engine::level::Levels;
 use kontiki_engine::{Inbox, Orders, Runtime, Timings};
 use kontiki_kv::{Alarm, Command, KvError, OperationError, Proposer, Reader};
 use kontiki_raft::Configuration;
@@ -36,6 +37,7 @@ mod duties;
 mod fencing;
 mod leadership;
 mod leases;
+mod level;
 mod members;
 mod snapshots;
 mod standby;
@@ -66,6 +68,7 @@ pub(crate) struct Parts {
     pub engine: Option<(Orders<StoreMachine>, Arc<Inbox<StoreMachine>>)>,
     /// The other tenants, if this is the default one and runs in a real process.
     pub tenancy: OnceLock<Arc<dyn Tenancy>>,
+    pub levels: Levels,
     pub environment: Surroundings,
     pub peers: Arc<dyn Peers>,
     pub timings: Arc<Timings>,

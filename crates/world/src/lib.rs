@@ -50,6 +50,8 @@ compile_error!(
      https://learn.microsoft.com/windows/wsl/install"
 );
 
+#[doc(hidden)]
+pub mod agreed_time;
 mod clock;
 #[cfg(unix)]
 mod content;

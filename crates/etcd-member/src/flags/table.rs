@@ -321,6 +321,12 @@ const CLUSTER: &[Flag] = &[
     ),
     used("max-learners", Unsigned, "1", "Maximum number of learners (non-voting members) in the cluster"),
     own(
+        "hold-feature-level",
+        Bool,
+        "false",
+        "Keep the cluster's feature level from rising, so that the members can be rolled back after an upgrade",
+    ),
+    own(
         "expected-voters",
         Unsigned,
         "0",

@@ -7,7 +7,8 @@ use kontiki_cli::url::Url;
 use kontiki_etcd_recovery::service::BackupService;
 use kontiki_server::{Feature, IdentityOptions, Limits, Listener, ServerOptions, TenantOptions, Traces};
 use kontiki_store::{
-    AuthOptions, InitialMember, MembershipOptions, Options, PeerListener, StartError, StopReason, Store, Tuning, Upkeep,
+    AuthOptions, InitialMember, MembershipOptions, Options, PeerListener, StartError, StartOptions, StopReason, Store,
+    Tuning, Upkeep,
 };
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
@@ -49,7 +50,10 @@ impl Member {
             return Err(error.into());
         }
         let options = Options { peer_connector: connector, ..store_options(config, peer) };
-        let store = Store::start_from(options, config.local_address).await?;
+        let mut further = StartOptions::default();
+        further.local_address = config.local_address;
+        further.holds_feature_level = config.holds_feature_level;
+        let store = Store::start_with(options, further).await?;
         if let Some(error) = peer_failure {
             // The list of members is not applied yet, but Raft has the configuration from the log.
             if store.raft_status().await.is_none_or(|status| status.configuration.members().len() > 1) {

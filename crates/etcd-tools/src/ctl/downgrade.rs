@@ -1,4 +1,6 @@
 //! `downgrade validate`, `enable` and `cancel`.
+//!
+//! A version of etcd changes only what the members report. For a release of Kontiki, the feature level decides.
 
 use clap::Subcommand;
 use kontiki_api::rpc::downgrade_request::DowngradeAction;
@@ -6,16 +8,19 @@ use kontiki_api::rpc::{DowngradeRequest, DowngradeResponse};
 use kontiki_cli::Failure;
 use kontiki_cli::output::json::Json;
 use kontiki_etcd_client::Context;
+use kontiki_health::level::LevelReport;
+use kontiki_transport::level_of_release;
 use prost::Message;
 
 use super::show::{self, Show, Text};
+use crate::health::peers;
 
 /// Commands about going back to an earlier version.
 #[derive(Subcommand, Debug)]
 pub enum DowngradeCommand {
     /// Check whether the cluster can be downgraded to a version.
     Validate {
-        /// Target version of the downgrade
+        /// Target version of the downgrade: a release of Kontiki such as 0.1.3, or a version of etcd
         #[arg(num_args = 0..)]
         version: Vec<String>,
     },
@@ -33,6 +38,8 @@ pub enum DowngradeCommand {
 struct Answered {
     action: &'static str,
     answer: DowngradeResponse,
+    /// True if the version is a release of Kontiki.
+    is_kontiki: bool,
 }
 
 /// Runs one of the commands.
@@ -43,11 +50,71 @@ pub async fn run(context: &Context, command: DowngradeCommand) -> Result<(), Fai
         DowngradeCommand::Enable { version } => ("enable", DowngradeAction::Enable, target(version)?),
         DowngradeCommand::Cancel => ("cancel", DowngradeAction::Cancel, String::new()),
     };
+    // No version of etcd that has this command begins with 0.
+    if let Some(target_level) = level_of_release(&version).filter(|_| version.starts_with("0.")) {
+        let numbers = |release: &str| release.split('.').map(str::parse).collect::<Result<Vec<u32>, _>>().ok();
+        if numbers(&version) >= numbers(env!("CARGO_PKG_VERSION")) {
+            return Err(Failure::error(format!(
+                "Kontiki {version} is not older than this release, {}",
+                env!("CARGO_PKG_VERSION")
+            )));
+        }
+        let report = level_report(context).await?;
+        let advice = check_rollback(report.as_ref(), &version, target_level)?;
+        let answer = DowngradeResponse { header: None, version };
+        printer.print(&Answered { action, answer, is_kontiki: true })?;
+        eprintln!("{advice}");
+        return Ok(());
+    }
     let request = DowngradeRequest { action: number as i32, version };
     let ask = async |to: &kontiki_etcd_client::Connection| {
         Ok(to.maintenance().downgrade(request.clone()).await?.into_inner())
     };
-    printer.print(&Answered { action, answer: context.write(ask).await? })
+    printer.print(&Answered { action, answer: context.write(ask).await?, is_kontiki: false })?;
+    if number != DowngradeAction::Cancel
+        && let Ok(Some(report)) = level_report(context).await
+    {
+        eprintln!("Note: this concerns only the etcd version that the members report. {}", report.summary());
+    }
+    Ok(())
+}
+
+async fn level_report(context: &Context) -> Result<Option<LevelReport>, Failure> {
+    let ask = async |to: &kontiki_etcd_client::Connection| {
+        // A member that is cut off may have missed a rise of the level.
+        kontiki_etcd_client::calls::alarms(to).await?;
+        peers::status(to).await
+    };
+    Ok(context.read(ask).await?.level)
+}
+
+/// Returns advice for a rollback to a release that supports `target_level`, unless that is impossible.
+fn check_rollback(report: Option<&LevelReport>, release: &str, target_level: u32) -> Result<String, Failure> {
+    let Some(report) = report else {
+        return Err(Failure::error(format!(
+            "cannot check a rollback to Kontiki {release}, because the endpoint reports no feature level: connect \
+             to a member that runs 0.1.4 or later, without selecting a tenant"
+        )));
+    };
+    if report.required_level > target_level {
+        return Err(Failure::error(format!(
+            "cannot roll back to Kontiki {release}, because the cluster is at feature level {} and needs {}. To return \
+             to {release}, restore a backup into a new cluster",
+            report.required_level, report.runs_on
+        )));
+    }
+    if ["0.1.0", "0.1.1", "0.1.2"].contains(&release) {
+        return Err(Failure::error(format!(
+            "cannot check a rollback to Kontiki {release}, because releases before 0.1.3 cannot read the data of some \
+             features that need no feature level: see the limitations in docs/etcd/upgrade.md"
+        )));
+    }
+    let mut advice =
+        "Restart the members one at a time with the older binary, and without the flags that it lacks.".to_owned();
+    if report.supported_level > target_level && !report.is_held() {
+        advice += " The level is not held, and will rise once all members support a higher one.";
+    }
+    Ok(advice)
 }
 
 fn target(words: &[String]) -> Result<String, Failure> {
@@ -68,7 +135,10 @@ impl Show for Answered {
     }
 
     fn simple(&self, text: &mut Text) {
-        text.line(format!("Downgrade {} success, cluster version {}", self.action, self.answer.version));
+        text.line(match self.is_kontiki {
+            true => format!("The feature level allows a rollback to Kontiki {}", self.answer.version),
+            false => format!("Downgrade {} success, cluster version {}", self.action, self.answer.version),
+        });
     }
 
     fn json(&self) -> Json {

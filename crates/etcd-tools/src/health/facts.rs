@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use futures_util::future::{join, join_all};
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use kontiki_api::rpc::{Member, MemberListRequest, StatusResponse};
+use kontiki_api::rpc::{Member, MemberListRequest};
 use kontiki_etcd_client::Address;
 use kontiki_etcd_client::calls::{self, confirmed_read};
 use kontiki_etcd_client::trouble::{Cause, Trouble};
 use kontiki_etcd_client::{Connection, Context};
 pub use kontiki_etcd_health::facts::{Answer, Facts};
 use kontiki_etcd_health::judge::LAG;
+use kontiki_etcd_health::status::MemberStatus;
 use tokio::io::AsyncReadExt as _;
 use tokio::time::{Instant, timeout, timeout_at};
 use tonic::Status;
@@ -110,11 +111,11 @@ async fn check_links(
 /// Lets every member confirm a read. Returns whether one has, and the voters that could not do so soon after it.
 async fn reads(context: &Context, answers: &[Answer]) -> (Result<(), Trouble>, Vec<u64>) {
     let alive = || answers.iter().filter_map(|answer| Some((&answer.endpoint, answer.status.as_ref().ok()?)));
-    let id = |status: &StatusResponse| status.header.unwrap_or_default().member_id;
+    let id = |status: &MemberStatus| status.header.unwrap_or_default().member_id;
     // Learners refuse such reads, and a member that is behind must first apply what it lacks.
     let front = alive().map(|(_, status)| status.raft_index).max().unwrap_or_default();
     let can_tell =
-        |status: &&StatusResponse| !status.is_learner && front.saturating_sub(status.raft_applied_index) <= LAG;
+        |status: &&MemberStatus| !status.is_learner && front.saturating_sub(status.raft_applied_index) <= LAG;
     let mut unheard: Vec<u64> = alive().map(|(_, status)| status).filter(can_tell).map(id).collect();
     let read = async |(endpoint, status): (&String, _)| (id(status), context.ask_only(endpoint, &confirmed_read).await);
     let mut attempts: FuturesUnordered<_> = alive().map(read).collect();

@@ -3,22 +3,24 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use kontiki_api::rpc::{Member, StatusRequest, StatusResponse};
+use kontiki_api::rpc::{Member, StatusRequest};
 use kontiki_etcd_client::http::Request;
 use kontiki_etcd_client::trouble::{Cause, Trouble};
 use kontiki_etcd_client::{Connection, Context};
 use kontiki_etcd_health::facts::{Answer, Facts};
 use kontiki_etcd_health::peers::{Peer, PeerView};
+use kontiki_etcd_health::status::{MemberStatus, TYPED};
 use tonic::Status;
+use tonic::metadata::MetadataValue;
 
 /// A member waits for its peers for a little more than a second.
 const VIEW_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Asks a member for its own status.
-pub async fn status(member: &Connection) -> Result<StatusResponse, Status> {
+pub async fn status(member: &Connection) -> Result<MemberStatus, Status> {
     let mut request = tonic::Request::new(StatusRequest {});
-    request.metadata_mut().insert(kontiki_etcd_health::duties::HEADER, 1.into());
-    Ok(member.maintenance().status(request).await?.into_inner())
+    request.metadata_mut().insert(kontiki_etcd_health::duties::HEADER, MetadataValue::from_static(TYPED));
+    Ok(MemberStatus::unpack(member.maintenance().status(request).await?.into_inner()))
 }
 
 /// Asks a member for the status of its peers. etcd and earlier releases do not tell, and tenants are not told.
@@ -59,7 +61,7 @@ pub async fn complete(context: &Context, facts: &mut Facts) {
 }
 
 /// The first response decides which cluster is meant.
-fn is_of_cluster(facts: &Facts, status: &StatusResponse) -> bool {
+fn is_of_cluster(facts: &Facts, status: &MemberStatus) -> bool {
     let first = facts.answers.iter().find_map(|answer| answer.status.as_ref().ok()?.header);
     first.map(|header| header.cluster_id) == status.header.map(|header| header.cluster_id)
 }
@@ -96,7 +98,7 @@ pub fn merge(facts: &mut Facts, view: &PeerView) {
         let text = direct.map_or_else(|| "a different member responds at that address".to_owned(), |it| it.text);
         let trouble = match view.members.get(&member.id) {
             Some(Peer::Running(status)) => {
-                facts.answers.push(Answer::relayed(member, Ok(StatusResponse::clone(status))));
+                facts.answers.push(Answer::relayed(member, Ok(view.status(member.id, status))));
                 facts.unheard.extend(view.unheard.iter().filter(|id| **id == member.id));
                 let links = view.broken_links.iter().filter(|(from, to)| *from == member.id || *to == member.id);
                 facts.broken_links.extend(links);

@@ -4,6 +4,7 @@ use kontiki_cli::output::gotext;
 use kontiki_cli::output::json::{Json, Object};
 use kontiki_cli::output::table::Table;
 pub use kontiki_etcd_health::report::{Finding, Report, Role, Row, Subject, Weight};
+use kontiki_health::level::LevelReport;
 
 /// Everything, for programs.
 pub fn json(report: &Report) -> Json {
@@ -13,6 +14,8 @@ pub fn json(report: &Report) -> Json {
             .with("name", row.name.as_str())
             .with("role", row.role.word())
             .with("version", row.version.as_str())
+            .with("release", row.release.as_ref().and_then(|it| it.release.as_deref()))
+            .with("supportedLevel", row.release.as_ref().and_then(|it| it.supported_level).map(u64::from))
             .with("dbSize", row.db_size)
             .with("quota", row.quota)
             .with("raftIndex", row.index)
@@ -33,6 +36,9 @@ pub fn json(report: &Report) -> Json {
         .with("quorum", report.quorum as u64)
         .with("failuresSurvived", report.spare.map(|spare| spare as u64))
         .with("writable", report.writable)
+        .with("featureLevel", report.level.as_ref().map(|it| u64::from(it.level)))
+        .with("featureLevelHeld", report.level.as_ref().map(LevelReport::is_held))
+        .with("rollbackPossible", report.level.as_ref().map(|it| it.rollback_possible))
         .with("members", Json::list(&report.rows, row))
         .with("findings", Json::list(&report.findings, finding))
         .with("state", report.verdict.state.word())

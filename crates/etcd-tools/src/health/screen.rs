@@ -33,6 +33,9 @@ pub fn draw(report: &Report, colours: bool) -> String {
         let first_aid = if report.has_problems() { format!(" {}", report.verdict) } else { String::new() };
         format!("Cluster {:x} {verdict}.{first_aid}\n{}\n", report.cluster_id, bearing(report))
     };
+    if let Some(level) = &report.level {
+        text += &format!("{}\n", level.summary());
+    }
     if !report.rows.is_empty() {
         text += "\n";
     }
@@ -83,7 +86,9 @@ fn line(row: &Row, width: usize) -> String {
         Role::Unreachable => String::new(),
         _ => {
             let size = gotext::size(u64::try_from(row.db_size).unwrap_or_default());
-            format!("  {}  {size}  applied {}", row.version, row.applied)
+            let version =
+                row.release.as_ref().map_or_else(|| row.version.clone(), |it| format!("Kontiki {}", it.describe()));
+            format!("  {version}  {size}  applied {}", row.applied)
         }
     };
     format!("{mark} {:width$}  {:016x}  {:11}{facts}  {}", row.name, row.id, row.role.word(), row.client_urls.join(","))

@@ -3,6 +3,8 @@ use kontiki_api::rpc::{AlarmMember, AlarmType, Member, ResponseHeader, StatusRes
 use kontiki_etcd_client::messages::Refusal;
 use kontiki_etcd_client::trouble::Trouble;
 use kontiki_etcd_health::peers::{Peer, PeerView};
+use kontiki_etcd_health::status::MemberStatus;
+use kontiki_health::notice::Notice;
 
 use super::facts::{Answer, Facts};
 use super::judge::judge;
@@ -32,7 +34,12 @@ fn answer(id: u64, change: impl Fn(&mut StatusResponse)) -> Answer {
         ..Default::default()
     };
     change(&mut status);
-    Answer { endpoint: format!("http://c:{id}"), aliases: Vec::new(), relayed_for: None, status: Ok(status) }
+    Answer {
+        endpoint: format!("http://c:{id}"),
+        aliases: Vec::new(),
+        relayed_for: None,
+        status: Ok(MemberStatus::received(status, None)),
+    }
 }
 
 fn gone(id: u64) -> Answer {
@@ -205,8 +212,8 @@ fn members_that_must_have_confirmed_the_read_are_not_called_down() {
 
 #[test]
 fn the_problems_of_a_member_that_only_its_peers_reach_are_reported() {
-    let stalled = answer(3, |status| status.errors = vec![kontiki_etcd_health::messages::DISK_HANGS.into()]);
-    let members = [(3, Peer::Running(Box::new(stalled.status.unwrap())))].into();
+    let stalled = answer(3, |status| status.errors = vec![Notice::DiskHangs.to_string()]);
+    let members = [(3, Peer::Running(Box::new(stalled.status.unwrap().to_etcd())))].into();
     let mut facts = facts(vec![answer(1, |_| ()), answer(2, |_| ()), gone(3)]);
     peers::merge(&mut facts, &PeerView { members, ..PeerView::default() });
     assert_eq!(judge(&facts).verdict.action, "Check the disk of m3.");
@@ -332,7 +339,7 @@ fn with_full_disks_no_line_says_that_writes_are_accepted() {
 
 /// Members 1 and 2 report tenants with these voters. Member 3 is new, and has none of their data yet.
 fn with_tenant_voters(voters: &[u64]) -> Facts {
-    let error = kontiki_etcd_health::tenants::Moving { groups: 5, voters: voters.to_vec() }.to_string();
+    let error = Notice::TenantsMoving { groups: 5, voters: voters.to_vec() }.to_string();
     let reporting = |id| answer(id, |status| status.errors.push(error.clone()));
     facts(vec![reporting(1), reporting(2), answer(3, |_| ())])
 }
@@ -356,9 +363,7 @@ fn the_cluster_tolerates_only_as_many_failures_as_its_most_vulnerable_tenant() {
 
 #[test]
 fn tenants_are_down_only_if_no_member_sees_their_leader() {
-    let missing = |id, name| {
-        answer(id, |status| status.errors.push(kontiki_etcd_health::tenants::leaderless_error(&[name].into())))
-    };
+    let missing = |id, name| answer(id, |status| status.errors.push(Notice::leaderless(&[name].into()).to_string()));
     let mut facts = facts((1..=3).map(|id| missing(id, "shop")).collect());
     assert_eq!(judge(&facts).verdict.state.word(), "down");
     facts.answers[0] = missing(1, "bank");

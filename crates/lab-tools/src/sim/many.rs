@@ -95,6 +95,7 @@ fn endless(first: u64, order: &Order) -> Result<Seeds, String> {
         tenants::PROFILE,
         tenants::RECOVERY_PROFILE,
         kontiki_sim::etcd::FOLLOW_UPS,
+        kontiki_sim::etcd::releases::PROFILE,
         kontiki_sim::etcd::recovery::PROFILE,
         kontiki_sim::etcd::standby::PROFILE,
     ];
@@ -185,6 +186,7 @@ fn conclude(args: &SimArgs, order: &Order, summary: &Summary, took: Duration) ->
             marks::required_with_backups(marks::TENANT_RESTORES).collect()
         }
         None if order.profile == kontiki_sim::etcd::standby::PROFILE => marks::required_of_standby().collect(),
+        None if order.profile == kontiki_sim::etcd::releases::PROFILE => marks::required_of_levels().collect(),
         None if is_sharded => marks::required_of_shards().collect(),
         None if order.profile == tenants::PROFILE => marks::required_of_tenants().collect(),
         None if order.profile == kontiki_sim::etcd::FOLLOW_UPS => marks::required_of_follow_ups().collect(),

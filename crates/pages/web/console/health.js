@@ -5,7 +5,7 @@ import { unknown } from "./verdict.js";
  * Asks the members for the verdict again and again, also while nobody is logged in.
  *
  * @typedef {{ id: string, weight: "problem" | "unknown" | "note", what: string, advice: string }} Finding
- * @typedef {import("./verdict.js").Verdict & { confirmed: boolean, findings: Finding[] }} Report
+ * @typedef {import("./verdict.js").Verdict & { confirmed: boolean, findings: Finding[], featureLevel?: string | null }} Report
  */
 
 const PAUSE = 700;

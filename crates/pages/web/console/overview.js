@@ -32,10 +32,11 @@ export function createOverview(context) {
   const ofTenants = el("section", { "aria-labelledby": "tenants", hidden: true }, el("h2", { id: "tenants" }, "Tenants"), tenants.element);
   const plots = createPlots(history);
   const happenings = createHappenings(history);
+  const level = el("p", { class: "muted" });
   const element = el("div", { class: "overview" },
     cards, scopeNote("The roles, the plots and the Members table describe"), findings.element,
     el("section", { "aria-labelledby": "speed" }, el("h2", { id: "speed" }, "Throughput and latency", el("span", { class: "muted period" }, "up to the last hour")), plots.element),
-    el("section", { "aria-labelledby": "numbers" }, el("h2", { id: "numbers" }, "Members"), numbers.element),
+    el("section", { "aria-labelledby": "numbers" }, el("h2", { id: "numbers" }, "Members"), numbers.element, level),
     ofTenants,
     el("section", { "aria-labelledby": "happened" }, el("h2", { id: "happened" }, "Events"), happenings.element));
 
@@ -56,6 +57,7 @@ export function createOverview(context) {
     set(element, "data-empty", !cluster.members().length);
     follow(cards, known, cluster.members(), (member) => member.id, make, (_, member) => updates.get(member.id)?.(member));
     numbers.update();
+    say(level, context.report()?.featureLevel ?? "");
     if (cluster.members().some((member) => member.figures?.tenants)) set(ofTenants, "hidden", false);
     if (!ofTenants.hidden) tenants.update();
     plots.update();

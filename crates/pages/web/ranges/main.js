@@ -39,6 +39,7 @@ const page = {
 
 let balancing = true;
 const summary = el("p", { class: "muted space" });
+const level = el("p", { class: "muted" });
 const findings = el("ul", { class: "findings" });
 const balance = el("button", { type: "button", class: "button", hidden: true, onclick: () => {
   page.change({ action: "balance", on: !balancing }, balancing ? "Balancing is off." : "Balancing is on.")
@@ -49,7 +50,7 @@ const key = keyOfDemo();
 const demo = key ? createDemo(key) : null;
 const [stores, ...others] = [createStores(page, demo), createMap(page), createPlots(), createTable(page), createBackups(), createDuties(), createLocks()];
 const overview = el("div", { class: "overview", "data-empty": true },
-  el("div", { class: "row" }, summary, balance), stores.element, findings, ...others.map((part) => part.element));
+  el("div", { class: "row" }, summary, balance), stores.element, level, findings, ...others.map((part) => part.element));
 
 /** The last state, and when it came. @type {{ state: State, at: Date } | null} */
 let last = null;
@@ -65,6 +66,7 @@ function update(state) {
   set(overview, "data-old", false);
   verdict.show(state.verdict);
   say(summary, `${up} of ${count(state.stores.length, "store")} up, ${count(state.range_count, "range")}${moving}.${placement} ${state.survival?.text ?? ""}`.trim());
+  say(level, state.feature_level?.text ?? "");
   say(balance, balancing ? "Stop balancing" : "Start balancing");
   balance.hidden = false;
   redraw(findings, state.findings, () => state.findings.map((finding) => {

@@ -44,6 +44,7 @@
  * @property {{ from_ms: number, to_ms: number }[]} restorable the most recent periods, the earliest first
  *
  * @typedef {object} State
+ * @property {{ text: string } | null} [feature_level]
  * @property {Duty[]} duties
  * @property {{ scheduled: boolean, inventory: Inventory | null }} backups
  * @property {boolean} healthy

@@ -1,6 +1,7 @@
 //! What both stores need for `/metrics`.
 
 pub mod duties;
+pub mod level;
 mod text;
 mod timeline;
 

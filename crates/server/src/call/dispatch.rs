@@ -23,8 +23,8 @@ use crate::services::{
     auth, cluster, compact, delete_range, election, health, lease, lock, maintenance, pair_wire, put, range, standby,
     txn,
 };
-use crate::shared::Server;
 use crate::shared::memory::Reservation;
+use crate::shared::{Server, StatusForm};
 
 /// A larger request can have tens of thousands of operations to decode and check.
 const DECODED_AT_ONCE_MAX: usize = 64 * 1024;
@@ -235,10 +235,10 @@ async fn rare<C: Codec>(server: &Arc<Server>, method: Method, body: Bytes) -> Re
         Method::MemberPromote => respond!(C, server, method, body, cluster::member_promote),
         Method::Status => {
             access::admit(server, method, &NoRequest).await?;
-            C::encode(&if server.reports_duties {
-                maintenance::status_with_duties(server)
-            } else {
-                maintenance::status(server)
+            C::encode(&match server.status_form {
+                StatusForm::Etcd => maintenance::status(server).to_etcd(),
+                StatusForm::WithDuties => maintenance::status_with_duties(server).to_etcd(),
+                StatusForm::Typed => maintenance::status_with_duties(server).pack(),
             })
         }
         Method::Alarm => respond!(C, server, method, body, maintenance::alarm),

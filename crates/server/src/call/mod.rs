@@ -24,7 +24,7 @@ use crate::methods::{Kind, Method};
 use crate::metrics;
 use crate::services::exchange::only_message;
 use crate::services::long_range::LongRange;
-use crate::shared::{Server, Terms};
+use crate::shared::{Server, StatusForm, Terms};
 
 /// Responses up to this size are compressed by the connection's own task.
 const COMPRESSED_AT_ONCE_MAX: usize = 64 * 1024;
@@ -90,8 +90,12 @@ pub(crate) fn begin(
 
 /// The caller's own copy of the shared state, if the call needs one.
 fn for_caller(server: &Server, method: Method, request: &Request<RequestStream>) -> Option<Arc<Server>> {
-    if method == Method::Status && request.headers().contains_key(kontiki_etcd_health::duties::HEADER) {
-        return Some(server.reporting_duties(access::caller(request)));
+    if method == Method::Status
+        && let Some(wanted) = request.headers().get(kontiki_etcd_health::duties::HEADER)
+    {
+        let form =
+            if wanted == kontiki_etcd_health::status::TYPED { StatusForm::Typed } else { StatusForm::WithDuties };
+        return Some(server.reporting_status(form, access::caller(request)));
     }
     server.store.auth_enabled().then(|| server.called(access::caller(request)))
 }

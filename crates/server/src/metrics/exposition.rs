@@ -73,7 +73,9 @@ pub(crate) fn render(sources: &Sources<'_>) -> String {
         tenants::write(&mut text, host, listed, store.backups().interval_ms.load(Relaxed) > 0);
     }
     // The caller appends these.
-    for gauge in kontiki_rpc_server::metrics::duties::GAUGES {
+    for gauge in
+        [kontiki_rpc_server::metrics::duties::GAUGES, kontiki_rpc_server::metrics::level::GAUGES].as_flattened()
+    {
         text.leave_out(gauge.name);
     }
     text.finish()

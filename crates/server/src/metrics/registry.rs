@@ -8,6 +8,7 @@ mod standby;
 mod storage;
 
 use kontiki_rpc_server::metrics::duties::{GAUGES, Gauge};
+use kontiki_rpc_server::metrics::level;
 
 pub(crate) use family::HANDLING_BOUNDS;
 pub use family::{MetricFamily, MetricKind};
@@ -33,11 +34,17 @@ static FAMILIES: &[&[MetricFamily]] = &[
     server::OURS,
     standby::STANDBY,
     &DUTIES,
+    &LEVEL,
 ];
 
 const DUTIES: [MetricFamily; GAUGES.len()] = {
     let [overdue, last_progress, due, expiry] = GAUGES;
     [shared(overdue), shared(last_progress), shared(due), shared(expiry)]
+};
+
+const LEVEL: [MetricFamily; level::GAUGES.len()] = {
+    let [committed, supported, held, rollback] = level::GAUGES;
+    [shared(committed), shared(supported), shared(held), shared(rollback)]
 };
 
 /// A gauge that the sharded store has too.

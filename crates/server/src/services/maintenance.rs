@@ -3,24 +3,29 @@
 use kontiki_api::rpc;
 use kontiki_api::rpc::alarm_request::AlarmAction;
 use kontiki_api::rpc::downgrade_request::DowngradeAction as RequestedAction;
+use kontiki_etcd_health::status::MemberStatus;
 use kontiki_kv::{Alarm, Command, Reply};
 use kontiki_store::DowngradeAction;
 use tonic::Status;
 
-use crate::duties::{DutyReport, standby_notes};
+use crate::duties::{DutyReport, standby_notices};
 use crate::services::propose::{mismatch, propose};
 use crate::shared::Server;
 use crate::{convert, errors};
 
 /// The status as this member knows it, without contacting others.
-pub(crate) fn status(server: &Server) -> rpc::StatusResponse {
+pub(crate) fn status(server: &Server) -> MemberStatus {
     let status = server.store.status();
     let versions = &server.settings.versions;
     let downgrade = server.store.downgrade_target().map(|target| format!("{target}.0"));
-    let mut of_tenants =
-        if server.tenant.is_none() { server.tenant_status.borrow().errors(&server.store) } else { Vec::new() };
-    of_tenants.retain(|error| !status.errors.contains(error)); // both may report the same disk
-    rpc::StatusResponse {
+    let mut notices = server.store.notices();
+    notices.extend(server.refusals.borrow().iter().cloned());
+    if server.tenant.is_none() {
+        let mut of_tenants = server.tenant_status.borrow().notices(&server.store);
+        of_tenants.retain(|notice| !notices.contains(notice)); // both may report the same disk
+        notices.extend(of_tenants);
+    }
+    let message = rpc::StatusResponse {
         header: Some(server.current_header()),
         version: versions.server.clone(),
         db_size: status.db_size.max(1), // clients divide by it
@@ -28,7 +33,7 @@ pub(crate) fn status(server: &Server) -> rpc::StatusResponse {
         raft_index: status.raft_index,
         raft_term: status.term,
         raft_applied_index: status.applied_index,
-        errors: [status.errors, server.refusals.borrow().clone(), of_tenants].concat(),
+        errors: Vec::new(),
         db_size_in_use: status.db_size_in_use,
         is_learner: status.is_learner,
         storage_version: downgrade.clone().unwrap_or_else(|| versions.storage.clone()),
@@ -37,14 +42,17 @@ pub(crate) fn status(server: &Server) -> rpc::StatusResponse {
             enabled: downgrade.is_some(),
             target_version: downgrade.unwrap_or_default(),
         }),
-    }
+    };
+    MemberStatus::new(message, notices, None)
 }
 
-/// The same with the [overdue duties](kontiki_etcd_health::duties) among its errors.
-pub(crate) fn status_with_duties(server: &Server) -> rpc::StatusResponse {
+/// The same with the [overdue duties](kontiki_etcd_health::duties), the standbys and the feature level.
+pub(crate) fn status_with_duties(server: &Server) -> MemberStatus {
     let mut status = status(server);
-    status.errors.extend(DutyReport::of(server).errors());
-    status.errors.extend(standby_notes(server));
+    status.notices.extend(DutyReport::of(server).notices());
+    status.notices.extend(standby_notices(server));
+    // The clients of a tenant cannot upgrade the members.
+    status.level = server.tenant.is_none().then(|| server.store.level_report());
     status
 }
 

@@ -6,13 +6,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kontiki_kv::standby::{Action, Request};
+use kontiki_store::Feature;
 use tonic::Status;
 
 use crate::access::{self, NoRequest};
 use crate::memory::footprint;
 use crate::methods::Method;
 use crate::shared::Server;
-use crate::{errors, grpc, standby_support};
+use crate::{errors, grpc};
 
 /// A response is in memory as a value, in its own encoding, and as a message.
 const COPIES: usize = 3;
@@ -45,7 +46,12 @@ pub(crate) async fn call(server: &Arc<Server>, body: Bytes) -> Result<Bytes, Sta
 /// Applies the limits that the clients of a tenant would have for the same changes.
 async fn check_action(server: &Server, action: &Action, bytes: usize) -> Result<(), Status> {
     if matches!(action, Action::Begin { .. }) {
-        return standby_support::check_all_members(server).await;
+        // A store that is part of a replication has members that can apply its entries.
+        if server.store.standby_summary().is_some() {
+            return Ok(());
+        }
+        let reached = server.cluster().require(Feature::Standby).await;
+        return reached.map_err(|refusal| Status::unavailable(format!("kontiki: {refusal}")));
     }
     if server.tenant.is_none() {
         return Ok(());

@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 
 use kontiki_api::rpc::ResponseHeader;
 use kontiki_etcd_health::facts::Facts;
+use kontiki_health::notice::Notice;
 use kontiki_kv::{Failure, Proposer};
 use kontiki_store::{Caller, Leadership, Store};
 use tokio::sync::watch;
@@ -42,8 +43,7 @@ pub(crate) struct Server {
     pub(crate) store: Store,
     /// What the caller said about its identity.
     pub(crate) caller: Caller,
-    /// Whether the caller wants overdue duties among the errors of the status.
-    pub(crate) reports_duties: bool,
+    pub(crate) status_form: StatusForm,
     pub(crate) settings: Arc<Settings>,
     pub(crate) metrics: Arc<Metrics>,
     /// Number of open WebSockets.
@@ -58,7 +58,7 @@ pub(crate) struct Server {
     /// What the members said when they were last asked.
     pub(crate) facts: Arc<tokio::sync::Mutex<Option<(Instant, Facts)>>>,
     /// Why new connections to other members fail in their TLS.
-    pub(crate) refusals: watch::Sender<Vec<String>>,
+    pub(crate) refusals: watch::Sender<Vec<Notice>>,
     /// What is wrong with the tenants at this member. Only the default tenant's clients may see it.
     pub(crate) tenant_status: watch::Sender<TenantStatus>,
     /// None for the default tenant.
@@ -130,6 +130,15 @@ impl Settings {
     }
 }
 
+/// What a caller gets from `Maintenance.Status`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum StatusForm {
+    Etcd,
+    /// With overdue duties and standbys among the errors, for the commands of release 0.1.3.
+    WithDuties,
+    Typed,
+}
+
 impl Server {
     /// Reports a failed read to the store, which repairs this member if its data is damaged.
     pub(crate) fn read_failed(&self, failure: Failure) -> Status {
@@ -161,7 +170,7 @@ impl Server {
         Server {
             store,
             caller,
-            reports_duties: false,
+            status_form: StatusForm::Etcd,
             settings,
             metrics,
             websockets,
@@ -188,9 +197,9 @@ impl Server {
         Arc::new(Server { caller, ..self.clone() })
     }
 
-    /// A copy for a caller that wants the overdue duties.
-    pub(crate) fn reporting_duties(&self, caller: Caller) -> Arc<Server> {
-        Arc::new(Server { caller, reports_duties: true, ..self.clone() })
+    /// A copy for a caller that wants more than etcd's status.
+    pub(crate) fn reporting_status(&self, status_form: StatusForm, caller: Caller) -> Arc<Server> {
+        Arc::new(Server { caller, status_form, ..self.clone() })
     }
 
     /// A copy whose store acts in the name of a user.

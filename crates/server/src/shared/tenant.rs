@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
 use kontiki_api::rpc;
+use kontiki_health::notice::Notice;
 use kontiki_kv::{Command, Member, Proposer};
 use kontiki_store::tenants::{Breadth, Host, Tenant};
 use kontiki_store::{Applied, Store, StoreError};
@@ -56,7 +57,7 @@ struct Attachment {
     traffic: Arc<Traffic>,
     websockets: Arc<AtomicUsize>,
     /// Always empty: these are about the connections between members.
-    remarks: watch::Sender<Vec<String>>,
+    remarks: watch::Sender<Vec<Notice>>,
 }
 
 impl Server {

@@ -9,6 +9,8 @@ use kontiki_api::rpc::{ResponseHeader, StatusResponse};
 use kontiki_etcd_health::facts::Answer;
 use kontiki_etcd_health::judge::judge;
 use kontiki_etcd_health::report::Finding;
+use kontiki_etcd_health::status::MemberStatus;
+use kontiki_health::level::LevelReport;
 use kontiki_raft::{PaceKind, PeerStatus, RoleKind};
 use kontiki_rpc_server::Body;
 use kontiki_rpc_server::metrics::Timeline;
@@ -69,8 +71,9 @@ async fn report(server: &Arc<Server>, query: Option<&str>, headers: &HeaderMap) 
         if let Some(answer) = facts.answers.iter_mut().find(is_silent) {
             let header = ResponseHeader { member_id: member.id, ..server.current_header() };
             // Nothing is known about its log, so it does not count as behind.
-            answer.status =
-                Ok(StatusResponse { header: Some(header), raft_applied_index: u64::MAX, ..StatusResponse::default() });
+            let message =
+                StatusResponse { header: Some(header), raft_applied_index: u64::MAX, ..StatusResponse::default() };
+            answer.status = Ok(MemberStatus::new(message, Vec::new(), None));
         }
     }
     let caller = server.called(access::gateway_caller(grpc::token(headers)));
@@ -84,6 +87,7 @@ async fn report(server: &Arc<Server>, query: Option<&str>, headers: &HeaderMap) 
     let finding =
         |it: &Finding| json!({ "id": it.id, "weight": it.weight.word(), "what": it.what, "advice": it.advice });
     let findings: Value = report.findings.iter().filter(|finding| may_see && !finding.follows).map(finding).collect();
+    let level = report.level.filter(|_| may_see);
     let verdict = report.verdict;
     json!({
         "state": verdict.state.word(),
@@ -91,6 +95,7 @@ async fn report(server: &Arc<Server>, query: Option<&str>, headers: &HeaderMap) 
         "action": verdict.action,
         "confirmed": facts.quorum.is_ok(),
         "findings": findings,
+        "featureLevel": level.as_ref().map(LevelReport::describe),
     })
 }
 

@@ -7,8 +7,9 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use kontiki_api::rpc::{AlarmMember, AlarmType, Member, ResponseHeader, StatusResponse};
 use kontiki_etcd_health::facts::{Answer, Facts};
-use kontiki_etcd_health::messages::PEER_TLS;
+use kontiki_etcd_health::status::{Details, MemberStatus};
 use kontiki_etcd_health::trouble::{Cause, Trouble};
+use kontiki_health::notice::Notice;
 use kontiki_kv::Alarm;
 use kontiki_raft::NodeId;
 use prost::Message as _;
@@ -35,18 +36,13 @@ struct Told {
     /// The members to which it has no connection.
     #[prost(uint64, repeated, tag = "3")]
     unconnected: Vec<u64>,
-    /// True if its version has tenants.
-    #[prost(bool, tag = "4")]
-    knows_tenants: bool,
-    /// True if its version can read the fence in a tenant's log.
-    #[prost(bool, tag = "5")]
-    reads_fences: bool,
+    // Tags 4, 5 and 10 stay unused. Release 0.1.3 waits for them before it creates the first tenant or a standby.
     /// True if it runs in strict identity mode.
     #[prost(bool, tag = "9")]
     is_strict: bool,
-    /// True if its version can apply the log entries of a standby.
-    #[prost(bool, tag = "10")]
-    knows_standbys: bool,
+    /// The [`Details`] of the status, as JSON. Releases before 0.1.4 send none.
+    #[prost(string, tag = "11")]
+    details: String,
 }
 
 /// Lets the other members ask this one, until the future is dropped.
@@ -56,14 +52,15 @@ pub(crate) async fn offer(server: Arc<Server>) {
         // The answer must be there at once, but only the engine's next turn can say whom it hears.
         let (server, unheard) = (Arc::downgrade(&server), unheard(&server).await); // weak, because the server holds the transport
         let tell = move || {
-            let told = |it: Arc<Server>| Told {
-                status: Some(status(&it)),
-                unheard: unheard.clone(),
-                unconnected: unconnected(&it),
-                knows_tenants: true,
-                reads_fences: true,
-                knows_standbys: true,
-                is_strict: !it.settings.administrators.is_empty(),
+            let told = |it: Arc<Server>| {
+                let status = status(&it);
+                Told {
+                    status: Some(status.to_etcd()),
+                    details: status.details().to_json(),
+                    unheard: unheard.clone(),
+                    unconnected: unconnected(&it),
+                    is_strict: !it.settings.administrators.is_empty(),
+                }
             };
             server.upgrade().map(told).unwrap_or_default().encode_to_vec().into()
         };
@@ -94,7 +91,7 @@ pub(crate) async fn try_certificates(server: Arc<Server>) {
         let failures = join_all(others.iter().map(|member| transport.ask_status(NodeId(member.id), TIMEOUT))).await;
         let refusals = others.iter().zip(failures).filter_map(|(member, asked)| {
             let failure = asked.err().filter(|failure| failure.is_about_tls())?;
-            Some(format!("{PEER_TLS} to {}: {failure}", member.name))
+            Some(Notice::PeerTls { peer: member.name.clone(), cause: failure.to_string() })
         });
         server.refusals.send_replace(refusals.collect());
     }
@@ -154,7 +151,8 @@ async fn gather(server: &Server) -> Facts {
         broken_links.extend(told.iter().flat_map(|told| &told.unconnected).map(|other| (member.id, *other)));
         unheard.extend(told.iter().flat_map(|told| &told.unheard));
         let status = told.and_then(|told| {
-            told.status.ok_or_else(|| unseen("the member is starting or is running an older version"))
+            let message = told.status.ok_or_else(|| unseen("the member is starting or is running an older version"))?;
+            Ok(MemberStatus::received(message, Details::from_json(&told.details)))
         });
         answers.push(Answer::of(member, status));
     }
@@ -181,41 +179,6 @@ async fn gather(server: &Server) -> Facts {
         unheard,
         broken_links,
     }
-}
-
-/// Checks that every other member runs, and has a version with tenants.
-pub(super) async fn check_that_all_know_tenants(server: &Server) -> Result<(), tonic::Status> {
-    let own = server.current_header().member_id;
-    for member in server.store.members().into_iter().filter(|member| member.id != own).map(convert::member) {
-        let problem = match told_by(server, &member).await {
-            Ok(told) if told.knows_tenants => continue,
-            Ok(_) => "is starting or is running an older version".to_owned(),
-            Err(trouble) => format!("is not responding ({})", trouble.text),
-        };
-        return Err(tonic::Status::failed_precondition(format!(
-            "cannot create the first tenant until all members are running this version: member {:x} {:?} {problem}",
-            member.id, member.name
-        )));
-    }
-    Ok(())
-}
-
-/// Checks that no member which responds has been downgraded to a version without fences. It would halt its replicas of a tenant at
-/// the fence.
-pub(super) async fn check_that_none_is_downgraded(server: &Server) -> Result<(), tonic::Status> {
-    let own = server.current_header().member_id;
-    let unconnected = unconnected(server);
-    let is_asked = |member: &Member| member.id != own && !unconnected.contains(&member.id);
-    for member in server.store.members().into_iter().map(convert::member).filter(is_asked) {
-        if told_by(server, &member).await.is_ok_and(|told| told.knows_tenants && !told.reads_fences) {
-            return Err(tonic::Status::failed_precondition(format!(
-                "cannot change tenants while member {:x} {:?} is downgraded to an older version: upgrade that member \
-                 again, or finish downgrading the other members",
-                member.id, member.name
-            )));
-        }
-    }
-    Ok(())
 }
 
 /// The names of the members that are known to run without strict identity mode.

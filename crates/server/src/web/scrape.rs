@@ -65,8 +65,11 @@ pub(super) async fn serve(server: &Arc<Server>, headers: &HeaderMap, query: &str
 
 fn render(server: &Server, state: Option<State>, listed: Listed, packs: bool) -> Bytes {
     let report = DutyReport::of(server);
-    let mut duties = metrics::Text::default();
-    metrics::duties::write(&mut duties, &report.duties, &report.certificates, report.now);
+    let mut shared = metrics::Text::default();
+    metrics::duties::write(&mut shared, &report.duties, &report.certificates, report.now);
+    if server.tenant.is_none() {
+        metrics::level::write(&mut shared, &server.store.level_report());
+    }
     let mut text = exposition::render(&Sources {
         metrics: &server.metrics,
         store: &server.store,
@@ -76,6 +79,6 @@ fn render(server: &Server, state: Option<State>, listed: Listed, packs: bool) ->
         is_tenant: server.tenant.is_some(),
         listed,
     });
-    text.push_str(&duties.finish());
+    text.push_str(&shared.finish());
     if packs { gzip::pack(text.as_bytes(), Vec::new()).into() } else { text.into() }
 }

@@ -124,19 +124,13 @@ async fn answer(server: &Arc<Server>, request: Request<Body>) -> Result<Value, S
     let path: Vec<&str> = head.uri.path().trim_end_matches('/').split('/').skip(2).collect();
     let host = tenants.host().await.map_err(errors::tenant)?;
     let existing = |name: &str| host.clone().ok_or_else(|| errors::tenant(TenantError::NotFound(name.to_owned())));
-    // Members of an earlier version would stop at the entry that founds the tenants.
     let founded = async |name: &str| match host.clone() {
         Some(host) => Ok(host),
         None => {
             check_name(name).map_err(errors::tenant)?;
-            health::check_that_all_know_tenants(server).await?;
             tenants.found().await.map_err(errors::tenant)
         }
     };
-    let may_fence = matches!(head.method, Method::PATCH | Method::DELETE) || query.replace;
-    if may_fence && host.as_ref().is_some_and(|host| host.has_fences()) {
-        health::check_that_none_is_downgraded(server).await?;
-    }
     let caller = head.extensions.get::<CommonName>();
     let creates = head.method == Method::PUT && path.len() == 1;
     let is_reused = creates && host.as_ref().is_some_and(|host| host.has_name_history(path[0]));

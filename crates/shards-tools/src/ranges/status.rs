@@ -31,6 +31,9 @@ pub async fn overview(cluster: &Cluster) -> Result<Answer, Failure> {
     if !survival.is_empty() {
         let _ = writeln!(text, "{}", findings::survival(survival));
     }
+    if let Some(level) = &health.level {
+        let _ = writeln!(text, "{}", level.describe());
+    }
     for Finding { is_problem, what, advice } in found {
         let (action, runbook) = runbooks::split(advice);
         let _ = write!(text, "\n{} {what}\n  Action: {action}\n", if *is_problem { "PROBLEM" } else { "NOTE" });

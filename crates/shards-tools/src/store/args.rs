@@ -73,6 +73,9 @@ pub struct StoreArgs {
     /// this flag for one start only, and only if a majority of the stores have nothing but stale copies
     #[arg(long)]
     pub accept_older_data: bool,
+    /// Keep the cluster's feature level from rising, so that the stores can be rolled back after an upgrade
+    #[arg(long)]
+    pub hold_feature_level: bool,
     /// Disable the web console at /ui/
     #[arg(long)]
     pub no_console: bool,

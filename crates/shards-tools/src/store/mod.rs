@@ -250,6 +250,7 @@ fn prepare(args: &StoreArgs) -> Result<(NodeOptions, ServerOptions, Option<Arc<C
     let mut options = NodeOptions::new(&args.data_dir, ports.client.url.to_string(), ports.peer.listener)?;
     (options.peer_url, options.peer_tls) = (ports.peer.url.to_string(), peer_tls);
     (options.waiting, options.settings, options.accept_older_data) = (waiting, settings, args.accept_older_data);
+    options.hold_feature_level = args.hold_feature_level;
     (options.replaces, options.profile) = (args.replace.map(StoreId), args.profile()?);
     if let Some(contacts) = contacts.clone().filter(|_| is_new) {
         options.join = Some(contacts.clone());

@@ -23,7 +23,7 @@ pub enum ExtendedRequest {
     /// `Done`: changes the keyspace with this ID. The timestamp orders its deletions and undeletes, so that a request that
     /// arrives late or twice cannot revert a later one.
     ChangeKeyspace(u32, KeyspaceChange, Timestamp),
-    /// `Done`. A store of an earlier release cannot decode this request, and rejects it.
+    /// `Done`. Stores of release 0.1.3 ask this before they change a keyspace.
     SupportsKeyspaceChanges,
 }
 

@@ -198,11 +198,6 @@ impl Policy {
         format!("{PREFIX}metadata/{keyspace}/").into()
     }
 
-    /// The setting that exists once a store has confirmed that it understands changes of keyspaces.
-    pub(crate) fn keyspace_support_key(store: StoreId) -> Bytes {
-        format!("{PREFIX}store/{store}/keyspace-changes").into()
-    }
-
     /// Reads the policy from settings. Of others among them only holds count: a keyspace with one needs ranges of its own.
     pub fn read<'s>(settings: impl IntoIterator<Item = &'s Setting>) -> Policy {
         let (mut policy, mut scopes) = (Policy::default(), BTreeSet::new());

@@ -8,6 +8,7 @@ use crate::{Client, Error, Request, Store, StoreId, StoreState, Warning};
 use futures_util::future::{join, join_all};
 use kontiki_code_size::ColdSort;
 use kontiki_health::duty::Status;
+use kontiki_health::level::LevelReport;
 use serde::{Deserialize, Serialize};
 
 /// Time limit for each of its questions. They are asked at the same time.
@@ -41,6 +42,8 @@ pub struct Checkup {
     /// What the backup destination holds, if this store runs the schedule.
     pub backups: Option<Inventory>,
     pub duties: Vec<DutyReport>,
+    /// `None` for a release without feature levels.
+    pub level: Option<LevelReport>,
 }
 
 impl Checkup {
@@ -77,6 +80,7 @@ impl Checkup {
             backup_keys: (backups.interval_ms > 0).then_some(backups.recipients),
             backups: store.backup_report().and_then(|report| report.inventory),
             duties: DutyReport::all(&store.duties(certificates.as_ref())),
+            level: Some(store.level_report()),
             does_disk_hang: store.does_disk_hang(),
             is_disk_full: warnings.contains(&Warning::DiskFull { store: store.id() }),
             connected: store.connected(),

@@ -14,6 +14,7 @@ use crate::{StoreId, StoreInfo, StoreLoad, StoreState, StoreStatus};
 use futures_util::future::{BoxFuture, join_all, join3};
 use kontiki_code_size::{ColdSort, CollectTree};
 use kontiki_health::duty::Duty;
+use kontiki_health::level::LevelReport;
 use kontiki_health::runbooks::{attach, sharded, split};
 use kontiki_health::{ClusterHealth, Condition, Group, Member, Observation, Product, Remedy, State, Trouble, judge};
 
@@ -73,6 +74,8 @@ pub struct Health {
     pub backups: Option<Inventory>,
     /// The background duties of the stores that have answered.
     pub duties: Vec<ClusterDuty>,
+    /// `None` if no store that has answered has feature levels.
+    pub level: Option<LevelReport>,
 }
 
 impl Health {
@@ -372,6 +375,7 @@ fn conclude(
         policy,
         survival,
         old_bytes: bytes.1,
+        level: LevelReport::choose(checkups.values().filter_map(|checkup| checkup.level.as_ref())),
         duties,
         backups: checkups.values().filter(|checkup| !checkup.is_cut_off).find_map(|checkup| checkup.backups.clone()),
         has_backups: checkups.values().any(|checkup| checkup.backup_keys.is_some()),

@@ -5,6 +5,8 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use kontiki_engine::level::{LevelRecord, SUPPORTED_LEVEL};
+use kontiki_sync::Mutex;
 use kontiki_world::data_dir::{STORE_IDENTITY as IDENTITY, give_name, take_over, write_file};
 use kontiki_world::{DirectoryLock, DirectoryWatch, Disk, Place, RealDisk, Tightened, make_private};
 
@@ -26,6 +28,8 @@ pub struct Directory {
     path: PathBuf,
     disk: Arc<dyn Disk>,
     lock: DirectoryLock,
+    /// What the identity file contains. Locked while the file is replaced, because the engine saves the level in it.
+    saved: Mutex<Identity>,
 }
 
 impl Directory {
@@ -52,7 +56,8 @@ impl Directory {
         if let Some(identity) = &identity {
             check_data(path, identity)?;
         }
-        Ok((Directory { path: path.to_owned(), disk: lock.fence(Arc::new(RealDisk)), lock }, identity))
+        let saved = Mutex::new(identity.clone().unwrap_or_default());
+        Ok((Directory { path: path.to_owned(), disk: lock.fence(Arc::new(RealDisk)), lock, saved }, identity))
     }
 
     /// True if no store has got its ID in this directory yet.
@@ -92,9 +97,23 @@ impl Directory {
         self.disk.remove(&identity).and_then(|()| self.disk.sync_dir(&self.path)).map_err(io("remove", &identity))
     }
 
-    /// Replaces the identity, atomically and durably.
+    /// Replaces the identity, atomically and durably, but keeps the level that was saved last.
     pub fn save(&self, identity: &Identity) -> Result<(), NodeError> {
-        replace(&*self.disk, &self.path, &identity.encode()).map_err(io("write", &self.path.join(IDENTITY)))
+        let saved = self.change(|saved| Identity { level: saved.level.clone(), ..identity.clone() });
+        saved.map_err(io("write", &self.path.join(IDENTITY)))
+    }
+
+    /// Replaces the level in the identity, atomically and durably.
+    pub fn save_level(&self, level: &LevelRecord) -> io::Result<()> {
+        self.change(|saved| Identity { level: level.clone(), ..saved.clone() })
+    }
+
+    fn change(&self, change: impl FnOnce(&Identity) -> Identity) -> io::Result<()> {
+        let mut saved = self.saved.lock();
+        let identity = change(&saved);
+        replace(&*self.disk, &self.path, &identity.encode())?;
+        *saved = identity;
+        Ok(())
     }
 }
 
@@ -143,6 +162,9 @@ pub fn read_identity(dir: &Path) -> Result<Option<Identity>, NodeError> {
         Ok(file) if !file.is_file() || file.len() > IDENTITY_BYTES_MAX => Err(Unreadable::Damaged),
         _ => Identity::decode(&fs::read(&path).map_err(io("read", &path))?),
     };
+    if let Some(objection) = decoded.as_ref().ok().and_then(|identity| identity.level.objection(SUPPORTED_LEVEL)) {
+        return Err(NodeError::Directory(format!("cannot use {}: {objection}", dir.display())));
+    }
     decoded.map(Some).map_err(|problem| match problem {
         Unreadable::Damaged => NodeError::Damaged {
             dir: dir.to_owned(),
@@ -175,6 +197,7 @@ pub fn check_data(dir: &Path, identity: &Identity) -> Result<(), NodeError> {
 mod tests {
     use std::os::unix::fs::PermissionsExt as _;
 
+    use kontiki_engine::level::Level;
     use kontiki_world::SimDisk;
 
     use super::*;
@@ -197,6 +220,21 @@ mod tests {
         drop(directory);
         assert!(!Directory::is_new(&dir));
         assert_eq!(Directory::open(&dir).unwrap().1, Some(identity));
+    }
+
+    #[test]
+    fn saving_the_peers_keeps_the_level_and_a_later_level_is_refused() {
+        let dir = tempfile::tempdir().unwrap();
+        let (directory, _) = Directory::open(dir.path()).unwrap();
+        let identity = Identity { store: Some(StoreId(1)), has_tables: true, ..Identity::default() };
+        directory.save(&identity).unwrap();
+        let level = |number| LevelRecord { promised: Level::number(number), committed: Level::default() };
+        directory.save_level(&level(1)).unwrap();
+        directory.save(&identity).unwrap();
+        assert_eq!(read_identity(dir.path()).unwrap().unwrap().level, level(1));
+        directory.save_level(&level(SUPPORTED_LEVEL + 1)).unwrap();
+        drop(directory);
+        assert!(refusal(dir.path()).contains("feature level"));
     }
 
     #[test]

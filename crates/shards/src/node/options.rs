@@ -73,6 +73,8 @@ pub struct NodeOptions {
     pub listen_before_founding: Duration,
     /// Use the data even if other stores know that it is an older copy: see [`Store::open_older_copy`](crate::Store::open_older_copy).
     pub accept_older_data: bool,
+    /// Keeps the cluster's feature level from rising, so that its stores can be rolled back.
+    pub hold_feature_level: bool,
     /// Where the store is, and how long it wants old versions to be kept.
     pub profile: Profile,
     /// Sizes and times.
@@ -99,6 +101,7 @@ impl NodeOptions {
             waiting: watch::Sender::default(),
             listen_before_founding: Duration::from_millis(1_500),
             accept_older_data: false,
+            hold_feature_level: false,
             profile: Profile::default(),
             settings: Settings::default(),
             log: kontiki_log::Options::default(),

@@ -6,10 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use kontiki_engine::level::{LevelOptions, LevelPolicy, LevelRecord};
 use kontiki_engine::{EngineError, Runtime, Workers};
 use kontiki_raft::NodeId;
 use kontiki_transport::{Frame, Transport, ask};
-use kontiki_world::{Clock, RealClock, RealEntropy};
+use kontiki_world::{Clock, RealClock, RealEntropy, entropy};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 
@@ -81,8 +82,12 @@ impl Node {
         let id = identity.store.expect("a store that has founded or joined has an ID");
         let founders =
             options.contacts.as_ref().filter(|_| identity.founder).map(|contacts| contacts.list().len() as u64);
-        let how =
-            Opening { accepts_older: options.accept_older_data, founders, thresholds: Thresholds::from_environment() };
+        let how = Opening {
+            accepts_older: options.accept_older_data,
+            founders,
+            thresholds: Thresholds::from_environment(),
+            level: Some(level_options(&directory, &identity, options.hold_feature_level)),
+        };
         let NodeOptions {
             dir, client_url, peer_listener, peer_url, peer_tls, settings, log, replaces, profile, ..
         } = options;
@@ -235,6 +240,16 @@ impl fmt::Debug for Node {
             .field("dir", &self.directory.path())
             .finish_non_exhaustive()
     }
+}
+
+fn level_options(directory: &Arc<Directory>, identity: &Identity, is_held: bool) -> LevelOptions {
+    // Weak, because a handle of the store may outlive the node, and must not keep the directory locked.
+    let directory = Arc::downgrade(directory);
+    let save = move |level: &LevelRecord| {
+        directory.upgrade().ok_or_else(|| std::io::Error::other("the store has stopped"))?.save_level(level)
+    };
+    let policy = LevelPolicy { is_held, ..LevelPolicy::default() };
+    LevelOptions::new(policy, identity.level.clone(), Box::new(save), entropy())
 }
 
 /// Refuses a copy of a data directory whose store still runs at the address that placement has recorded.

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use kontiki_engine::level::Levels;
 use kontiki_engine::{Event, Inbox, Orders};
 use kontiki_sync::Mutex;
 use kontiki_txn::Fault;
@@ -34,6 +35,7 @@ pub struct Core {
     pub orders: Orders<Machine>,
     /// The replica of placement.
     pub placement: Arc<Replica>,
+    pub levels: Levels,
     pub requests: Gauge,
     pub extended_requests: Gauge,
     /// Bytes of the proposals for which somebody waits.
@@ -141,13 +143,14 @@ impl Deref for Core {
 }
 
 impl Core {
-    pub fn new(shared: Arc<StoreContext>, orders: Orders<Machine>, placement: Arc<Replica>) -> Core {
+    pub fn new(shared: Arc<StoreContext>, orders: Orders<Machine>, placement: Arc<Replica>, levels: Levels) -> Core {
         let boot = shared.entropy.draw();
         Core {
             boot,
             inbox: Arc::default(),
             orders,
             placement,
+            levels,
             requests: Gauge::default(),
             extended_requests: Gauge::default(),
             proposed_bytes: Gauge::default(),

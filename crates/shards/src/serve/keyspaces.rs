@@ -1,15 +1,12 @@
 //! Records changes of keyspaces, and rejects the clients of deleted ones. `upkeep/deleted_keyspaces.rs` removes their data.
 
 use bytes::Bytes;
-use futures_util::future::try_join_all;
 use kontiki_txn::{Read, Timestamp, Write};
 
-use crate::api::{
-    Error, ExtendedRequest, KeyspaceChange, KeyspaceDeletion, Operation, Policy, Raw, Scope, Space, Span, StoreId,
-    StoreState,
-};
+use crate::api::{Error, KeyspaceChange, KeyspaceDeletion, Operation, Policy, Raw, Scope, Space, Span};
 use crate::command::Update;
 use crate::serve::core::Core;
+use crate::serve::level::Feature;
 
 pub(super) async fn change(core: &Core, id: u32, change: KeyspaceChange, issued: Timestamp) -> Result<(), Error> {
     core.refresh_table_after_takeover(core.deadline()).await?;
@@ -30,7 +27,7 @@ pub(super) async fn change(core: &Core, id: u32, change: KeyspaceChange, issued:
         }),
         KeyspaceChange::Undelete => None,
         KeyspaceChange::ManageGc(management) => {
-            check_releases(core).await?;
+            core.require(Feature::KeyspaceGc).await?;
             let key = Policy::gc_management_key(id);
             let update = match management {
                 Some(management) => Update::PutSetting(key, management.name().into()),
@@ -39,42 +36,11 @@ pub(super) async fn change(core: &Core, id: u32, change: KeyspaceChange, issued:
             return core.update(update, core.deadline()).await.map(drop);
         }
     };
-    check_releases(core).await?;
-    core.update(Update::KeyspaceDeletion { id, issued, record }, core.deadline()).await.map(drop)
-}
-
-/// Fails unless every store understands changes of keyspaces. A store of an earlier release would stop at the log entry of a
-/// deletion, and would collect garbage that a keyspace manages itself.
-pub async fn check_releases(core: &Core) -> Result<(), Error> {
-    let stores = core.stores.borrow().clone();
-    let present = stores.iter().filter(|store| store.state != StoreState::Removed);
-    let checks: Vec<_> = present.map(|store| check_release(core, store.id)).collect();
-    try_join_all(checks).await.map(drop)
-}
-
-/// The answer is recorded, so that a later outage of the store cannot prevent an undelete.
-async fn check_release(core: &Core, store: StoreId) -> Result<(), Error> {
-    let key = Policy::keyspace_support_key(store);
-    let was_confirmed = core.table().settings.contains_key(&key);
-    let client = core.own_client.lock().upgrade();
-    let client = client.ok_or_else(|| Error::Unavailable(format!("store {} is still starting", core.id())))?;
-    let probe = client.call_extended(store, ExtendedRequest::SupportsKeyspaceChanges);
-    match client.within(2 * core.settings.election_timeout(), probe).await {
-        Some(Err(Error::Invalid(reason))) => Err(Error::Invalid(format!(
-            "store {store} does not support deleting or configuring keyspaces: upgrade all stores first (its response: \
-             {reason})"
-        ))),
-        _ if was_confirmed => Ok(()),
-        Some(Ok(_)) => match core.update(Update::PutSetting(key, Bytes::new()), core.deadline()).await {
-            // The change that the caller asked for has certainly not been made.
-            Err(Error::Unknown(reason)) => Err(Error::Unavailable(reason)),
-            recorded => recorded.map(drop),
-        },
-        Some(Err(_)) | None => Err(Error::Unavailable(format!(
-            "cannot confirm that store {store} supports deleting or configuring keyspaces, because it is not \
-             responding: bring it back, or remove it from the cluster"
-        ))),
+    // The stores have applied the deletion that an undelete reverts.
+    if record.is_some() || !core.policy().deletions.contains_key(&id) {
+        core.require(Feature::KeyspaceDeletion).await?;
     }
+    core.update(Update::KeyspaceDeletion { id, issued, record }, core.deadline()).await.map(drop)
 }
 
 /// Called after [`refusal`] has found something. The keyspace may just have been recovered through another store.

@@ -16,6 +16,7 @@ mod disks;
 mod headroom;
 mod headroom_accounts;
 pub mod keyspaces;
+mod level;
 mod placement;
 mod prefetch;
 mod quotas;

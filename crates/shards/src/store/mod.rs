@@ -117,6 +117,22 @@ impl Store {
         self.0.settings.dead_after
     }
 
+    /// Fails if a new store that supports the feature levels up to `supported` must not join.
+    ///
+    /// # Errors
+    /// If this store has promised a higher level.
+    #[doc(hidden)]
+    pub fn check_level_of_newcomer(&self, supported: u32) -> Result<(), crate::api::Error> {
+        self.0.levels.record().objection(supported).map_or(Ok(()), |reason| Err(crate::api::Error::Invalid(reason)))
+    }
+
+    /// The feature level and the stores' releases, for operators.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn level_report(&self) -> kontiki_health::level::LevelReport {
+        self.0.level_report()
+    }
+
     /// The internal size limits of this store.
     #[doc(hidden)]
     #[must_use]

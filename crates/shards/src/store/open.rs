@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use kontiki_engine::level::{LevelOptions, LevelPolicy, LevelRecord, Levels};
 use kontiki_engine::{Engine, EngineError, FIRST_STATE, GroupStart};
 use kontiki_log::{Finding, Identity, Log, Recovered};
 use kontiki_raft::{GroupId, NodeId};
@@ -23,12 +24,14 @@ use crate::thresholds::Thresholds;
 use crate::{foreign_stores, upkeep};
 
 /// The options that are not part of the public [`Setup`].
-#[derive(Clone, Copy, Default)]
+#[derive(Default)]
 pub(crate) struct Opening {
     pub accepts_older: bool,
     /// The number of stores that found the cluster together, if this one begins it for them.
     pub founders: Option<u64>,
     pub thresholds: Thresholds,
+    /// Without these, the store keeps no record, and learns the feature level from its peers after each start.
+    pub level: Option<LevelOptions>,
 }
 
 impl Store {
@@ -51,12 +54,12 @@ impl Store {
 
     /// Like [`Store::open`], for the simulator.
     #[doc(hidden)]
-    pub fn open_with_thresholds(setup: Setup, thresholds: Thresholds) -> Result<Opened, Unusable> {
-        Store::open_with(setup, Opening { thresholds, ..Opening::default() })
+    pub fn open_simulated(setup: Setup, thresholds: Thresholds, level: LevelOptions) -> Result<Opened, Unusable> {
+        Store::open_with(setup, Opening { thresholds, level: Some(level), ..Opening::default() })
     }
 
     pub(crate) fn open_with(setup: Setup, opening: Opening) -> Result<Opened, Unusable> {
-        let Opening { accepts_older, founders, thresholds } = opening;
+        let Opening { accepts_older, founders, thresholds, level } = opening;
         let Setup { cluster, store, founder, disk, dir, log, clock, entropy, settings } = setup;
         let identity = Identity { cluster_id: cluster, member_id: store.id.0 };
         let opened = Log::open(Arc::clone(&disk), &dir.join("log"), identity, log);
@@ -81,6 +84,10 @@ impl Store {
         }
         let mut engine = Engine::new(NodeId(store.id.0), log, settings.for_engine(), clock.now());
         engine.let_groups_sleep(settings.election_timeout() / 10, entropy.draw());
+        let unrecorded =
+            || LevelOptions::new(LevelPolicy::default(), LevelRecord::default(), Box::new(|_| Ok(())), entropy.draw());
+        let levels = Levels::new(NodeId(store.id.0), level.unwrap_or_else(unrecorded));
+        engine.use_levels(&levels);
         let shared = Arc::new(StoreContext::new(
             (cluster, store),
             settings,
@@ -103,7 +110,7 @@ impl Store {
         if shared.incarnations.lock().refuses_clients() {
             shared.foreign_stores.refuse_until(shared.now() + foreign_stores::AFTER_START);
         }
-        let core = Arc::new(Core::new(shared, engine.orders(), placement));
+        let core = Arc::new(Core::new(shared, engine.orders(), placement, levels));
         Ok(Opened { engine, inbox: Arc::clone(&core.inbox), tasks: upkeep::tasks(&core), store: Store(core) })
     }
 }

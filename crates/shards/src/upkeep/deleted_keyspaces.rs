@@ -16,7 +16,6 @@ use crate::api::{Column, Error, KeyspaceDeletion, Scope};
 use crate::client::{Client, TxnError};
 use crate::command::{Command, Update};
 use crate::serve::core::Core;
-use crate::serve::keyspaces::check_releases;
 use crate::serve::routing::RequestContext;
 
 /// Reports between the first two steps. Feeds of the whole cluster that keep up are past the expiry by then.
@@ -49,7 +48,6 @@ fn is_due(core: &Core, deletion: &KeyspaceDeletion) -> bool {
 }
 
 async fn expire(core: &Core, id: u32) -> Result<(), Error> {
-    check_releases(core).await?;
     let now = core.timestamps(1, core.deadline()).await?;
     core.refresh_table_after_takeover(core.deadline()).await?;
     let present = core.table().deletion(id);

@@ -6,6 +6,7 @@ use futures_util::future::{BoxFuture, join_all, select_ok};
 use kontiki_api::rpc::{AlarmMember, AlarmType, Member, ResponseHeader, StatusResponse};
 use kontiki_etcd_health::facts::{Answer, Facts};
 use kontiki_etcd_health::judge::judge;
+use kontiki_etcd_health::status::MemberStatus;
 use kontiki_etcd_health::trouble::Trouble;
 use kontiki_health::{ClusterHealth, State};
 use kontiki_kv::{Alarm, Command};
@@ -171,9 +172,9 @@ impl Product for Members {
     }
 }
 
-fn status(store: &Store) -> StatusResponse {
+fn status(store: &Store) -> MemberStatus {
     let status = store.status();
-    StatusResponse {
+    let message = StatusResponse {
         header: Some(ResponseHeader {
             cluster_id: status.cluster_id,
             member_id: status.member_id,
@@ -183,9 +184,9 @@ fn status(store: &Store) -> StatusResponse {
         raft_term: status.term,
         raft_index: status.raft_index,
         raft_applied_index: status.applied_index,
-        errors: status.errors,
         ..StatusResponse::default()
-    }
+    };
+    MemberStatus::new(message, store.notices(), None)
 }
 
 fn alarms(store: &Store) -> Vec<AlarmMember> {

@@ -13,6 +13,7 @@ mod matching;
 mod model;
 mod probe;
 pub mod recovery;
+pub mod releases;
 mod replay;
 mod requests;
 pub mod standby;

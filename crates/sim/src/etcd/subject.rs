@@ -11,7 +11,7 @@ use kontiki_store::{
     GROUP, Given, InitialMember, MemberParts, MembershipOptions, Opened, Options, Peers, StartError, StoreMachine,
     Surroundings, Tuning, Upkeep, WatchBounds,
 };
-use kontiki_transport::PeerStatistics;
+use kontiki_transport::{Frame, PeerStatistics};
 
 use super::checks::bounded_memory::BoundedMemory;
 use super::client::Site;
@@ -19,6 +19,7 @@ use super::clients::sizes::Sizes;
 use super::committed::Committed;
 use super::directory::Directory;
 use super::probe::Probe;
+use super::releases::Releases;
 use super::workload::Mix;
 use super::{Content, Recorder};
 use crate::executor::{Scope, Spawner};
@@ -57,6 +58,8 @@ pub struct EtcdSubject {
     marks: SharedMarks,
     site: Option<Arc<Site>>,
     asks_deposed_leaders: bool,
+    /// `None` if all members run this release.
+    releases: Option<Releases>,
 }
 
 impl EtcdSubject {
@@ -77,6 +80,7 @@ impl EtcdSubject {
             marks: SharedMarks::default(),
             site: None,
             asks_deposed_leaders: false,
+            releases: None,
         }
     }
 
@@ -89,6 +93,11 @@ impl EtcdSubject {
     /// Adds a client that reads at every leader that does not know of its successor.
     pub(crate) fn ask_deposed_leaders(self, asks_deposed_leaders: bool) -> EtcdSubject {
         EtcdSubject { asks_deposed_leaders, ..self }
+    }
+
+    /// Lets an operator install binaries of different feature levels.
+    pub(crate) fn with_releases(self, releases: Option<Releases>) -> EtcdSubject {
+        EtcdSubject { releases, ..self }
     }
 
     /// The clients that are working.
@@ -134,15 +143,28 @@ impl Subject for EtcdSubject {
         }
         self.recorder.history().lives.push((member, birth.spawner.now()));
         (self.settings, self.log) = (birth.settings, birth.log);
-        let opened = open(&birth, options(&birth, self.mix.watch))?;
-        Ok(process(&self.directory, member, (birth.life, birth.scope), opened))
+        let watch = self.mix.watch;
+        let Some(releases) = &mut self.releases else {
+            let opened = open(&birth, options(&birth, watch))?;
+            return Ok(process(&self.directory, member, (birth.life, birth.scope), opened));
+        };
+        let open = |policy| kontiki_store::open_with_policy(options(&birth, watch), environment(&birth), policy);
+        let (opened, policy) = releases.open(&birth, open).map_err(|error| refusal(member, &error))?;
+        let parts = opened.assemble(Arc::new(Nobody), Arc::default());
+        releases.started(&birth, policy, parts.store.levels().clone());
+        Ok(process_of(&self.directory, member, (birth.life, birth.scope), parts))
     }
 
     fn gives_up(&self, member: NodeId) -> Option<String> {
-        self.directory.stop_reason(member)
+        self.directory.stop_reason(member).or_else(|| self.releases.as_ref()?.stop_reason(member))
     }
 
-    fn ended(&mut self, member: NodeId, _end: &End) {
+    fn arrived(&mut self, _at: Duration, sent: Duration, from: NodeId, to: NodeId, frame: &Frame) {
+        self.releases.iter_mut().for_each(|releases| releases.arrived(sent, from, to, frame));
+    }
+
+    fn ended(&mut self, member: NodeId, end: &End) {
+        self.releases.iter_mut().for_each(|releases| releases.ended(member, end));
         self.directory.ended(member);
         self.committed.ended(member);
         self.memory.ended(member);
@@ -167,6 +189,9 @@ impl Subject for EtcdSubject {
     }
 
     fn turned(&mut self, at: Duration, member: NodeId, engine: &mut Engine<StoreMachine>) -> Result<(), Violation> {
+        if let Some(releases) = &mut self.releases {
+            releases.turned(at, member, engine.node(GROUP).map(|node| &**node.configuration()))?;
+        }
         if let (Some(mut held), Some(machine)) = (engine.held(GROUP), engine.machine(GROUP)) {
             // Before a new member has applied the entry that adds it, it can make no checkpoint. So it keeps in memory what
             // it has of the log until then.
@@ -188,6 +213,11 @@ impl Subject for EtcdSubject {
         let members: Vec<NodeId> = engines.iter().map(|(member, _)| *member).collect();
         self.check_states(at, &members)?;
         self.check_alarms(at, &members)?;
+        if let Some(releases) = &mut self.releases
+            && let Some(node) = engines.first().and_then(|(_, engine)| engine.node(GROUP))
+        {
+            releases.check(at, &members, node.configuration())?;
+        }
         for (member, engine) in engines {
             self.committed.turned(at, *member, engine)?;
             if let Some(machine) = engine.machine(GROUP).filter(|_| self.committed.is_whole()) {

@@ -206,6 +206,13 @@ pub const ALL: &[(&str, &str)] = &[
     ("standby: returned to Kontiki", "a former Kontiki source was promoted again"),
     ("standby: promotion forced", "a standby was promoted without its source"),
     ("standby: lease expired after a cutover", "a lease that the source had granted expired at the promoted standby"),
+    ("levels: committed", "a member was the first to commit a feature level"),
+    ("levels: rolled back", "a member started with an earlier release than before"),
+    ("levels: old binary refused", "a data directory refused a binary below its promise"),
+    ("levels: old joiner stopped", "a new member stopped, because it did not support the cluster's level"),
+    ("levels: adopted by a new member", "a member promised a level that was already committed"),
+    ("levels: snapshot between releases", "a member received a snapshot from another release"),
+    ("levels: newest reached", "at the end of a run, all members were at the level of the newest release"),
     ("tenant restores: backup of a copy", "a copy of the cluster added a backup of a tenant"),
     ("tenant restores: cluster forced", "one member continued alone with its tenants"),
     ("tenant restores: copy of another survivor", "a recovery took a tenant's data from another survivor's disk"),
@@ -251,6 +258,9 @@ pub const RESTORES: &str = "restores: ";
 
 /// Marks with this prefix are required of the seeds of the profile `standby`, and of no others.
 pub const STANDBY: &str = "standby: ";
+
+/// Marks with this prefix are required of the seeds of the profile `levels`, and of no others.
+pub const LEVELS: &str = "levels: ";
 
 /// Marks with this prefix are required of the seeds of the profile `tenant-recovery`, and of no others.
 pub const TENANT_RESTORES: &str = "tenant restores: ";

@@ -15,6 +15,7 @@ use super::site::{SharedStores, Site};
 use crate::backups::host_of;
 use crate::cluster::Cluster;
 use crate::executor::Spawner;
+use crate::level_records::LevelRecords;
 use crate::marks::SharedMarks;
 use crate::observation::{End, Violation};
 use crate::subject::{Birth, Process, StartFailure, Subject};
@@ -38,6 +39,7 @@ pub struct Shards {
     marks: SharedMarks,
     /// The stores that have found corrupt data at their last start.
     refused: BTreeSet<StoreId>,
+    levels: LevelRecords,
 }
 
 /// Starts all stores. They have no clients yet, and only the founder belongs to the cluster.
@@ -49,6 +51,7 @@ pub fn start(plan: Plan, habits: Habits, marks: &SharedMarks) -> Result<(Cluster
         journal: Journal::default(),
         marks: marks.clone(),
         refused: BTreeSet::new(),
+        levels: LevelRecords::default(),
     };
     let mut cluster = Cluster::new(plan, subject, Vec::new())?;
     cluster.tell_marks(marks.clone());
@@ -101,6 +104,7 @@ impl Subject for Shards {
         let made = made.and_then(|()| machines::put_back(&*birth.disk, &copy.unwrap_or_default()));
         made.map_err(|error| StartFailure { member, reason: error.to_string(), damaged: false })?;
         let host = host_of(&birth);
+        let level = self.levels.options(&birth);
         let setup = Setup {
             cluster: if is_stranger { SECOND_CLUSTER } else { self.habits.cluster },
             store: StoreInfo { id: if is_stranger { FOUNDER } else { id }, token: id.0, ..info(at) },
@@ -112,7 +116,7 @@ impl Subject for Shards {
             entropy: birth.entropy,
             settings: self.habits.settings,
         };
-        let opened = Store::open_with_thresholds(setup, self.habits.thresholds);
+        let opened = Store::open_simulated(setup, self.habits.thresholds, level);
         let Opened { store, engine, inbox, mut tasks } = opened.map_err(|error| {
             // The first refusal may come from a read error that passes. Then the next start must recover the store.
             if error.damaged && !self.refused.insert(id) {

@@ -164,8 +164,8 @@ impl FromStr for Profile {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "no profile is called `{0}`; there are default, calm, network, disk, clocks, membership, crashes, storm, leaders, \
-     follow-ups, groups, idle-groups, operator, etcd-recovery, standby, shards, shard-mistakes, shard-recovery, \
-     tenants and tenant-recovery"
+     follow-ups, levels, groups, idle-groups, operator, etcd-recovery, standby, shards, shard-mistakes, \
+     shard-recovery, tenants and tenant-recovery"
 )]
 pub struct UnknownProfile(String);
 

@@ -181,11 +181,10 @@ impl Visit {
     }
 
     async fn delete(&mut self, name: String) -> Option<()> {
-        let is_fenced = self.host.has_fences();
         let keep = Duration::from_secs(self.random.below(3) * 5);
         let served = self.host.find(&name).await.ok();
         let deleted = self.host.delete(&name, keep, Which::Latest).await.ok()?;
-        self.note_end(&*served.filter(|served| served.id == deleted.id && is_fenced)?)
+        self.note_end(&*served.filter(|served| served.id == deleted.id)?)
     }
 
     /// Records that a tenant is served no longer, and sends clients to the other members, which may not have heard of it.
@@ -231,13 +230,12 @@ impl Visit {
         };
         // Under a free name, the snapshot would become a new tenant, whose values the checks would take for foreign ones.
         self.host.find(&name).await.ok()?;
-        let is_fenced = self.host.has_fences();
         let replace = Replace::Keeping(Duration::from_secs(self.random.below(3) * 5));
         // The name may have passed to another customer meanwhile, and the member must then reject the snapshot.
         let restored = self.host.restore_from(&name, move || Ok(snapshot), RestoreTerms::default(), replace);
         let restored = restored.await.ok()?;
         self.world.lock().marks.lock().reach("tenant restores: replaced");
-        if is_fenced && self.host.is_superseded(&former) {
+        if self.host.is_superseded(&former) {
             self.note_end(&former);
         }
         let tenant = self.host.enter(restored).await.ok()?;

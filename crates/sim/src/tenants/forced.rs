@@ -25,7 +25,7 @@ pub fn force(cluster: &mut Cluster<Tenants>) -> Result<bool, Violation> {
         let Some(resident) = world.residents.get(id) else { return false };
         // A restored tenant begins at one member, and is lost with it until it has been copied.
         let has_copy = |tenant: u64| !resident.host.replica(tenant).configuration.voters.is_empty();
-        resident.host.has_fences() && (is_merged || resident.host.records().iter().all(|record| has_copy(record.id)))
+        is_merged || resident.host.records().iter().all(|record| has_copy(record.id))
     };
     let candidates: Vec<NodeId> = (1..=cluster.plan().founders).map(NodeId).filter(is_sound).filter(is_fit).collect();
     if candidates.is_empty() {

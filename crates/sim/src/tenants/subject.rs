@@ -6,6 +6,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use kontiki_engine::level::Levels;
 use kontiki_raft::{Attributes, Configuration, GroupId, NodeId};
 use kontiki_store::tenants::{Background, Host, HostOptions, Roster, Template, TenantMachine, record_former_members};
 use kontiki_store::{StartError, WatchBounds};
@@ -15,6 +16,7 @@ use super::world::{Resident, SharedWorld, World};
 use super::{backups, clients, stale};
 use crate::etcd::subject::{environment, options, refusal};
 use crate::executor::Spawner;
+use crate::level_records::LevelRecords;
 use crate::marks::SharedMarks;
 use crate::observation::End;
 use crate::random::{purpose, stream};
@@ -35,6 +37,7 @@ pub struct Tenants {
     pub victim: NodeId,
     idle: Duration,
     memory_bytes: u64,
+    levels: LevelRecords,
     world: SharedWorld,
 }
 
@@ -50,6 +53,7 @@ impl Tenants {
             victim: NodeId(plan.damageable.first().copied().unwrap_or(1)),
             idle: Duration::from_millis(100 + random.below(4_000)),
             memory_bytes: if random.one_in(3) { 1 << 20 } else { 1 << 30 },
+            levels: LevelRecords::default(),
             world,
         }
     }
@@ -127,6 +131,7 @@ impl Subject for Tenants {
             template.operations_in_turn = 0;
         }
         let apply_in_background = delayed_workers(&birth, random);
+        let levels = Levels::new(member, self.levels.options(&birth));
         let options = HostOptions {
             member_dir: MEMBER_DIR.into(),
             lock: Arc::clone(&lock),
@@ -135,6 +140,8 @@ impl Subject for Tenants {
             incarnation: birth.incarnation,
             founders: Arc::clone(&self.founders),
             roster: roster.subscribe(),
+            levels: levels.clone(),
+            member_name: Arc::new(|id| id.to_string()),
             template,
             memory_bytes_max: Arc::new(AtomicU64::new(self.memory_bytes)),
             idle_timeout_ms: Arc::new(AtomicU64::new(self.idle.as_millis() as u64)),
@@ -144,6 +151,8 @@ impl Subject for Tenants {
             apply_in_background,
         };
         let mut parts = Host::open(options).map_err(|error| refusal(member, &error))?;
+        // In a real process, the engine of the default tenant does this.
+        parts.engine.use_levels(&levels);
         let settings = self.world().backups.clone();
         parts.tasks.extend(settings.map(|settings| backups::task(&settings, &birth, &parts.host)));
         let waits_for_space = Some(Box::new(parts.hold()) as Box<dyn Fn(bool) + Send>);

@@ -4,13 +4,17 @@
 //! IDs are computed as in etcd. A member's ID is the first eight bytes of the SHA-1 of its sorted peer URLs and the
 //! cluster's token, and a cluster's ID is the same of its members' sorted IDs.
 //!
-//! The file `member/identity` is plain text with one line for each fact and a checksum at the end. It is written once,
+//! The file `member/identity` is plain text with one line for each fact and a checksum at the end. It is first written,
 //! by renaming, before anything else that lasts. The incarnation is a random number from that moment. A member whose
 //! directory was lost comes back with another incarnation, so the cluster notices it.
+//!
+//! The file also records the [feature level](kontiki_engine::level). Every release reads it first, and refuses a format
+//! number that it does not know.
 
 use std::path::Path;
 
 use kontiki_code_size::ColdSort;
+use kontiki_engine::level::{Level, LevelRecord, SUPPORTED_LEVEL};
 use kontiki_log::Identity as LogIdentity;
 use kontiki_raft::{Configuration, Incarnation, NodeId};
 use kontiki_world::Disk;
@@ -23,6 +27,8 @@ use crate::options::{InitialMember, Options};
 const FORMAT: &str = "kontiki-identity 2";
 /// The number in `FORMAT`.
 const FORMAT_NUMBER: u32 = 2;
+/// Replaces `FORMAT` once the member has promised a feature level, so that releases without levels refuse the directory.
+const FORMAT_WITH_LEVEL: &str = "kontiki-identity 3";
 
 /// A member's identity and its cluster's first members.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,6 +47,8 @@ pub struct Identity {
     pub joined: bool,
     /// The first members, sorted by ID.
     pub members: Vec<FirstMember>,
+    /// The feature level when the file was read.
+    pub level: LevelRecord,
     /// Peer URLs of members in the log, applied or not, oldest first. Not in the file.
     pub logged_urls: Vec<(u64, Vec<String>)>,
 }
@@ -150,6 +158,7 @@ impl Identity {
             name: own.to_owned(),
             token: token.to_owned(),
             joined: false,
+            level: LevelRecord::default(),
             logged_urls: Vec::new(),
             members,
         })
@@ -182,8 +191,17 @@ impl Identity {
     /// Reads the identity of a data directory. None if it has none.
     ///
     /// # Errors
-    /// If the file is damaged or has another format.
+    /// If the file is damaged, has another format, or records a feature level that this release does not support.
     pub fn read(disk: &dyn Disk, path: &Path) -> Result<Option<Identity>, StartError> {
+        Identity::read_supporting(disk, path, SUPPORTED_LEVEL)
+    }
+
+    /// The same for a process that supports the feature levels up to `supported`.
+    pub(crate) fn read_supporting(
+        disk: &dyn Disk,
+        path: &Path,
+        supported: u32,
+    ) -> Result<Option<Identity>, StartError> {
         let io = |action, source| StartError::Io { action, path: path.to_owned(), source };
         if !disk.exists(path).map_err(|source| io("access", source))? {
             return Ok(None);
@@ -192,12 +210,16 @@ impl Identity {
         let text = read_text(disk, path).map_err(|source| io("read", source))?;
         let text = text
             .ok_or_else(|| damaged("the identity file is corrupt (not valid text); restore it from a backup".into()))?;
-        Identity::parse(&text).map(Some).map_err(damaged)
+        let identity = Identity::parse(&text).map_err(damaged)?;
+        match identity.level.objection(supported) {
+            Some(objection) => Err(StartError::Configuration(format!("cannot use {}: {objection}", path.display()))),
+            None => Ok(Some(identity)),
+        }
     }
 
     fn parse(text: &str) -> Result<Identity, String> {
         let first = text.lines().next().unwrap_or_default();
-        if first != FORMAT {
+        if first != FORMAT && first != FORMAT_WITH_LEVEL {
             return Err(match first.strip_prefix("kontiki-identity ") {
                 Some(version) => match version.parse::<u32>() {
                     Ok(older) if older < FORMAT_NUMBER => format!(
@@ -205,8 +227,8 @@ impl Identity {
                          reads only format {FORMAT_NUMBER}: use the version that wrote the directory"
                     ),
                     Ok(newer) => format!(
-                        "the data directory has format {newer}, from a newer version of Kontiki, but this version \
-                         reads only format {FORMAT_NUMBER}: use the version that wrote the directory, or a later one"
+                        "the data directory has format {newer}, from a newer version of Kontiki: \
+                         use the version that wrote the directory, or a later one"
                     ),
                     Err(_) => {
                         "the identity file is corrupt (its first line has no format number); restore it from a backup"
@@ -228,6 +250,7 @@ impl Identity {
             name: String::new(),
             token: String::new(),
             joined: false,
+            level: LevelRecord::default(),
             logged_urls: Vec::new(),
             members: Vec::new(),
         };
@@ -241,6 +264,11 @@ impl Identity {
                 "name" => identity.name = rest.to_owned(),
                 "token" => identity.token = rest.to_owned(),
                 "joined" => identity.joined = true,
+                "level" => {
+                    let (promised, committed) = rest.split_once(' ').ok_or_else(damaged)?;
+                    let level = |text: &str| text.parse().map(Level::number).map_err(|_| damaged());
+                    identity.level = LevelRecord { promised: level(promised)?, committed: level(committed)? };
+                }
                 "first" => {
                     let mut parts = rest.splitn(3, ' ');
                     let (id, urls) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
@@ -258,7 +286,8 @@ impl Identity {
                 }
             }
         }
-        if identity.incarnation == Incarnation(0) {
+        let LevelRecord { promised, committed } = &identity.level;
+        if identity.incarnation == Incarnation(0) || committed.number > promised.number {
             return Err(damaged());
         }
         Ok(identity)
@@ -269,10 +298,15 @@ impl Identity {
     /// # Errors
     /// If the operating system reports one.
     pub fn write(&self, disk: &dyn Disk, path: &Path) -> Result<(), StartError> {
+        let LevelRecord { promised, committed } = &self.level;
+        let format = if promised.number == 0 { FORMAT } else { FORMAT_WITH_LEVEL };
         let mut body = format!(
-            "{FORMAT}\ncluster {:x}\nmember {:x}\nincarnation {}\nname {}\ntoken {}",
+            "{format}\ncluster {:x}\nmember {:x}\nincarnation {}\nname {}\ntoken {}",
             self.cluster_id, self.member_id, self.incarnation, self.name, self.token
         );
+        if promised.number > 0 {
+            body += &format!("\nlevel {} {}", promised.number, committed.number);
+        }
         if self.joined {
             body += "\njoined";
         }
@@ -311,7 +345,7 @@ mod tests {
 
     #[test]
     fn older_and_newer_formats_are_told_apart() {
-        for (number, word) in [("1", "older version"), ("3", "newer version"), ("x", "is corrupt")] {
+        for (number, word) in [("1", "older version"), ("4", "newer version"), ("x", "is corrupt")] {
             let error = Identity::parse(&format!("kontiki-identity {number}\nname m0\nsha1 0\n")).unwrap_err();
             assert!(error.contains(word), "{error}");
         }

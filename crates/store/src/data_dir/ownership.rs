@@ -66,6 +66,7 @@ mod tests {
             token: String::new(),
             joined: false,
             members: vec![first(1), first(2)],
+            level: Default::default(),
             logged_urls: Vec::new(),
         };
         let (own, without) = ([(1, 10), (2, 20)], [(2, 20)]);

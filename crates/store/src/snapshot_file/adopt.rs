@@ -53,6 +53,7 @@ pub fn adopt(
         token: String::new(), // etcd does not store it
         joined: false,
         members,
+        level: Default::default(),
         logged_urls: Vec::new(),
     };
     let paths = Paths::at(dir.to_owned(), wal_dir.map(Path::to_owned));

@@ -54,8 +54,9 @@ pub(crate) fn identify(
     lock: &Arc<DirectoryLock>,
     joined: Option<&Joined>,
     entropy: &dyn Entropy,
+    supported_level: u32,
 ) -> Result<Identity, StartError> {
-    if let Some(found) = Identity::read(&**disk, &paths.identity)? {
+    if let Some(found) = Identity::read_supporting(&**disk, &paths.identity, supported_level)? {
         let dispensable = match joined {
             // The cluster has removed the former ID and never uses it again, so its votes cannot be cast a second time.
             Some(joined) if joined.replaces(&found) => Some(Contents::Votes),

@@ -54,6 +54,7 @@ impl Joined {
             name: options.name.clone(),
             token: options.initial_cluster_token.clone(),
             joined: !self.founds,
+            level: Default::default(),
             logged_urls: Vec::new(),
             members: self.members,
         }

@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use kontiki_health::notice::Notice;
 use kontiki_kv::{Alarm, OperationError};
 use kontiki_raft::NodeId;
 use tokio::sync::oneshot;
@@ -25,42 +26,50 @@ impl Store {
         self.0.within(DESCRIBED_WITHIN, answer).await?.ok()
     }
 
+    /// This member's problems.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn notices(&self) -> Vec<Notice> {
+        let link = &self.0.link;
+        let mut notices = Vec::new();
+        if link.leadership.borrow().leader.is_none() {
+            notices.push(Notice::NoLeader);
+        }
+        notices.extend(self.history_conflict().map(|conflict| Notice::SplitBrain(conflict.text)));
+        notices.extend(link.files.get().filter(|files| files.is_gone()).map(|_| Notice::Other(FILES_GONE.to_owned())));
+        if link.counters.low_space.load(Relaxed) {
+            notices.push(Notice::DiskFull);
+        }
+        if link.counters.disk_stalled.load(Relaxed) {
+            notices.push(Notice::DiskHangs);
+        }
+        if link.counters.repairing.load(Relaxed) {
+            notices.push(Notice::Other(
+                "kontiki: this member's data is corrupt; the member will rejoin the cluster once it has been repaired \
+                 from its peers"
+                    .to_owned(),
+            ));
+        }
+        match link.reader().alarms() {
+            Ok(alarms) => notices.extend(alarms.into_iter().map(|(member, alarm)| {
+                let name = match alarm {
+                    Alarm::NoSpace => "NOSPACE",
+                    Alarm::Corrupt => "CORRUPT",
+                };
+                Notice::Alarm(format!("memberID:{member} alarm:{name} "))
+            })),
+            Err(error) => notices.push(Notice::Other(error.to_string())),
+        }
+        notices
+    }
+
     /// The status of this member.
     #[must_use]
     pub fn status(&self) -> Status {
         let parts = &*self.0;
         let leadership = *parts.link.leadership.borrow();
-        let reader = parts.link.reader();
-        let (size, in_use) = reader.size();
-        let mut errors: Vec<String> = Vec::new();
-        if leadership.leader.is_none() {
-            errors.push(StoreError::NoLeader.to_string());
-        }
-        errors.extend(self.history_conflict().map(|conflict| conflict.text));
-        errors.extend(parts.link.files.get().filter(|files| files.is_gone()).map(|_| FILES_GONE.to_owned()));
-        if parts.link.counters.low_space.load(Relaxed) {
-            errors.push("kontiki: a disk of this member is full".to_owned());
-        }
-        if parts.link.counters.disk_stalled.load(Relaxed) {
-            errors.push("kontiki: the disk with this member's log does not respond".to_owned());
-        }
-        if parts.link.counters.repairing.load(Relaxed) {
-            errors.push(
-                "kontiki: this member's data is corrupt; the member will rejoin the cluster once it has been repaired \
-                 from its peers"
-                    .into(),
-            );
-        }
-        match reader.alarms() {
-            Ok(alarms) => errors.extend(alarms.into_iter().map(|(member, alarm)| {
-                let name = match alarm {
-                    Alarm::NoSpace => "NOSPACE",
-                    Alarm::Corrupt => "CORRUPT",
-                };
-                format!("memberID:{member} alarm:{name} ")
-            })),
-            Err(error) => errors.push(error.to_string()),
-        }
+        let (size, in_use) = parts.link.reader().size();
+        let errors = self.notices().iter().map(Notice::to_string).collect();
         Status {
             cluster_id: parts.identity.cluster_id,
             member_id: parts.identity.member_id,

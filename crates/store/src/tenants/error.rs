@@ -19,6 +19,9 @@ pub enum TenantError {
     /// The request is wrong. The text says how.
     #[error("{0}")]
     Invalid(String),
+    /// The cluster's feature level does not allow the change. The text names the members to upgrade.
+    #[error("{0}")]
+    LevelTooLow(String),
     /// This member cannot serve the tenant now.
     #[error("this member cannot serve the tenant right now, because {0}; try another member")]
     Unavailable(String),

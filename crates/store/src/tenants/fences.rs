@@ -22,9 +22,11 @@ use kontiki_world::before;
 use super::error::TenantError;
 use super::host::Host;
 use super::plan::Plan;
+use super::site::Site;
 use crate::bug;
 use crate::catalog::{Catalog, FenceRequest, Key, Record, State};
 use crate::error::StoreError;
+use crate::level::Feature;
 
 /// The pause after a step that has failed.
 const RETRY: Duration = Duration::from_millis(500);
@@ -45,7 +47,7 @@ impl Host {
     pub(super) fn attach_fences(&self, catalog: &Catalog, plan: &mut Plan) -> Vec<Fence> {
         let is_alone = self.roster.borrow().configuration.members().len() == 1;
         let revoked = plan.revoked();
-        if is_alone || !catalog.has_fences || planted(bug::FORMER_TENANT_NOT_FENCED) {
+        if is_alone || planted(bug::FORMER_TENANT_NOT_FENCED) {
             // Nothing else in these records would end the streams of the revoked clients.
             for record in plan.records_mut().iter_mut().filter(|record| revoked.contains(&record.id)) {
                 record.epoch += 1;
@@ -90,6 +92,7 @@ impl Host {
 
     /// Asks all members to raise these fences, and waits for the result.
     pub(super) async fn request_fences(&self, fences: &[Fence]) -> Result<(), TenantError> {
+        self.require_fences().await?;
         let is_obsolete = |catalog: &Catalog, (id, epoch): Fence| {
             catalog.records.get(&id).is_none_or(|(record, _)| record.epoch >= epoch)
         };
@@ -119,10 +122,19 @@ impl Host {
         self.catalog().fences.get(&id).is_some_and(|(request, _)| !request.is_recorded)
     }
 
-    /// Whether changes are fenced. They are once all members have run a version that can read fences.
-    #[must_use]
-    pub fn has_fences(&self) -> bool {
-        self.catalog().has_fences
+    /// Fails unless every member can apply fences, and enforces restrictions of certificates.
+    pub(super) async fn require_fences(&self) -> Result<(), TenantError> {
+        let Site { levels, environment, template, member_name, .. } = &*self.site;
+        let level = Feature::Fences.level();
+        if levels.check(level).is_ok() {
+            return Ok(());
+        }
+        self.catch_up().await?;
+        if self.catalog().has_legacy_fences {
+            return Ok(());
+        }
+        let reached = levels.require(level, &*environment.clock, 2 * template.election_timeout).await;
+        reached.map_err(|error| TenantError::LevelTooLow(Feature::Fences.refusal(&error, &**member_name)))
     }
 
     /// Works on the requests for fences. Runs for as long as the host does.
@@ -222,36 +234,6 @@ impl Host {
             Some(Err(_)) | None => Err(TenantError::Unavailable(
                 "the tenant's configuration has changed and this member cannot read the tenant directory".to_owned(),
             )),
-        }
-    }
-
-    /// Announces that this member can read fences, and enables them when all members have. An earlier version would halt its
-    /// replica of a fenced tenant.
-    pub(super) async fn enable_fences(self: Arc<Host>) {
-        let own = self.site.identity.member_id;
-        let next_key = |catalog: &Catalog| {
-            let members = self.roster.borrow().configuration.members();
-            if !catalog.reads_fences.contains(&own) {
-                return Some(Key::ReadsFences(own));
-            }
-            // The roster is empty while the default tenant is being repaired.
-            let all_read = !members.is_empty() && members.iter().all(|id| catalog.reads_fences.contains(&id.0));
-            all_read.then_some(Key::HasFences)
-        };
-        while !self.has_fences() {
-            // The catalog is empty until the directory has been read.
-            let has_work = |catalog: &Catalog| catalog.has_fences || next_key(catalog).is_some();
-            if !self.until_catalog(RETRY, has_work).await {
-                continue;
-            }
-            let announced = self.transact_unfenced(|catalog, plan| {
-                if let Some(key) = next_key(catalog).filter(|_| !catalog.has_fences) {
-                    plan.put(&key, &1);
-                }
-            });
-            if announced.await.is_err() {
-                self.site.sleep(RETRY).await;
-            }
         }
     }
 }

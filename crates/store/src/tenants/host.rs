@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
+use kontiki_engine::level::Levels;
 use kontiki_engine::{Engine, Event, GroupStart, Inbox, Orders, Timings};
 use kontiki_health::duty::Tracker;
 use kontiki_log::Log;
@@ -22,7 +23,7 @@ use super::error::TenantError;
 use super::machine::TenantMachine;
 use super::membership::{Roster, is_from_before_force};
 use super::pool::{Background, Pool};
-use super::site::{APPLY_WORKERS_MAX, FILE_WORKERS_MAX, SharedEngine, Site, Spawn, Template};
+use super::site::{APPLY_WORKERS_MAX, FILE_WORKERS_MAX, MemberName, SharedEngine, Site, Spawn, Template};
 use super::slot::{Active, Replica, Session, Slot};
 use crate::auth;
 use crate::bug;
@@ -51,6 +52,10 @@ pub struct HostOptions {
     pub founders: Arc<Configuration>,
     /// The members of the cluster.
     pub roster: watch::Receiver<Roster>,
+    /// The cluster's feature level, which another engine keeps current.
+    pub levels: Levels,
+    /// Names a member for a message.
+    pub member_name: MemberName,
     /// The settings of all tenants.
     pub template: Template,
     /// The memory that open tenants should take together.
@@ -267,8 +272,17 @@ impl Host {
         let (environment, dir) = (options.environment, member_dir.join("tenants"));
         let (disk, log_dir, started) = (environment.disk.clone(), dir.join("wal"), member_dir.join(STARTED));
         let (name, token, members, logged_urls) = Default::default();
-        let identity =
-            Identity { cluster_id, member_id, incarnation, name, token, joined: false, members, logged_urls };
+        let identity = Identity {
+            cluster_id,
+            member_id,
+            incarnation,
+            name,
+            token,
+            joined: false,
+            members,
+            level: Default::default(),
+            logged_urls,
+        };
 
         let has_started = disk.exists(&started).map_err(io("access", &started))?;
         let former_members = super::former_members::read(&*disk, &member_dir).map_err(io("read", &member_dir))?;
@@ -289,6 +303,7 @@ impl Host {
         let mut engine = Engine::new(NodeId(member_id), log, template.engine, environment.clock.now());
         engine.remember_forks(disk, &dir).map_err(io("read the split-brain records in", &dir))?;
         engine.let_groups_sleep(template.election_timeout / 10, environment.entropy.draw());
+        engine.follow_levels(&options.levels);
         let (inbox, orders) = (Arc::<Inbox<TenantMachine>>::default(), engine.orders());
         let site = Arc::new(Site {
             dir,
@@ -300,6 +315,8 @@ impl Host {
             template,
             environment,
             spawn: options.spawn,
+            levels: options.levels,
+            member_name: options.member_name,
             engine: Box::new(EngineHandle { inbox: Arc::clone(&inbox), orders: orders.clone() }),
             timings: Arc::new(Timings::default()),
             repairs: AtomicU64::new(0),
@@ -361,7 +378,6 @@ impl Host {
             Box::pin(Arc::clone(&host).follow_members()),
             Box::pin(Arc::clone(&host).spread_leaders()),
             Box::pin(Arc::clone(&host).purge()),
-            Box::pin(Arc::clone(&host).enable_fences()),
             Box::pin(Arc::clone(&host).serve_fence_requests()),
         ];
         tasks.extend((!has_started).then(|| Box::pin(Arc::clone(&host).mark_started(member_dir)) as Task));

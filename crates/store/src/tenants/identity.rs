@@ -411,17 +411,10 @@ impl Host {
         plan.write_history(catalog, &record.name, &history);
     }
 
-    /// Waits until every member has run a release that enforces a change. Fences came with the same release.
+    /// Fails if a change restricts certificates, and some member might not enforce that.
     pub(super) async fn until_enforced(&self, change: &CertificateChange<'_>) -> Result<(), TenantError> {
         let restricts = !change.keeps_names() || change.since_ms.is_some_and(|since_ms| since_ms > 0);
-        if !restricts || self.until_catalog(self.site.template.request_timeout, |catalog| catalog.has_fences).await {
-            return Ok(());
-        }
-        Err(TenantError::Invalid(
-            "cannot change a tenant's certificates until every member has run release 0.1.3 or later: upgrade and \
-             start all members"
-                .to_owned(),
-        ))
+        if restricts { self.require_fences().await } else { Ok(()) }
     }
 }
 

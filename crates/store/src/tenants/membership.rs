@@ -234,8 +234,17 @@ mod tests {
     fn a_group_that_has_not_recorded_the_member_recognizes_a_force_by_the_former_members() {
         let (name, token, members, logged_urls) = Default::default();
         let incarnation = Incarnation(11);
-        let own =
-            Identity { cluster_id: 1, member_id: 1, incarnation, name, token, joined: false, members, logged_urls };
+        let own = Identity {
+            cluster_id: 1,
+            member_id: 1,
+            incarnation,
+            name,
+            token,
+            joined: false,
+            members,
+            level: Default::default(),
+            logged_urls,
+        };
         let of = |ids: &[u64]| Configuration::of(ids.iter().copied().map(NodeId));
         let former = BTreeSet::from([2, 3]);
         assert!(is_from_before_force(&of(&[1, 2, 3]), &own, &former));

@@ -83,7 +83,7 @@ pub use membership::Roster;
 pub use open_tenant::{Observer, OpenTenant};
 pub use pool::Background;
 pub use restored_settings::{RestoreTerms, RestoredSettings, is_snapshot_of};
-pub use site::{MEMORY_BYTES_DEFAULT, Spawn, Template};
+pub use site::{MEMORY_BYTES_DEFAULT, MemberName, Spawn, Template};
 pub use slot::Replica;
 pub use tenancy::Tenants;
 pub(crate) use tenancy::{Router, attach};

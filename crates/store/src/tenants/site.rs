@@ -6,9 +6,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use kontiki_engine::level::Levels;
 use kontiki_engine::{Settings, Timings};
 use kontiki_kv::Options as KvOptions;
-use kontiki_raft::GroupId;
+use kontiki_raft::{GroupId, NodeId};
 use kontiki_sync::Mutex;
 
 use super::files::Files;
@@ -39,6 +40,9 @@ const CLOSE_EVERY: Duration = Duration::from_millis(25);
 
 /// Runs a task beside the others.
 pub type Spawn = Arc<dyn Fn(Task) + Send + Sync>;
+
+/// Names a member for a message.
+pub type MemberName = Arc<dyn Fn(NodeId) -> String + Send + Sync>;
 
 /// The settings of all tenants.
 #[derive(Clone, Debug)]
@@ -114,6 +118,8 @@ pub(super) struct Site {
     pub environment: Surroundings,
     pub auth: auth::Settings,
     pub spawn: Spawn,
+    pub levels: Levels,
+    pub member_name: MemberName,
     pub engine: Box<dyn SharedEngine>,
     pub timings: Arc<Timings>,
     /// How often a tenant's corrupt data was repaired.

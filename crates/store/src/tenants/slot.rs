@@ -321,6 +321,7 @@ impl Slot {
             inbox: Box::new(TenantMailbox { group: GroupId(self.id), site: Arc::clone(&self.site), closed }),
             engine: None,
             tenancy: OnceLock::new(),
+            levels: self.site.levels.clone(),
             environment: environment.clone(),
             peers: Arc::new(NoPeers),
             timings: Arc::clone(&self.site.timings),

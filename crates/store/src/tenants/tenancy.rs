@@ -17,10 +17,11 @@ use super::error::TenantError;
 use super::host::{Host, HostOptions, HostParts};
 use super::machine::TenantMachine;
 use super::membership::Roster;
-use super::site::{COMPARED_AFTER, IDLE_TIMEOUT_MS_DEFAULT, MEMORY_BYTES_DEFAULT, Template};
+use super::site::{COMPARED_AFTER, IDLE_TIMEOUT_MS_DEFAULT, MEMORY_BYTES_DEFAULT, MemberName, Template};
 use crate::bootstrap;
 use crate::entry::GROUP;
 use crate::error::{StartError, StopReason, StoreError};
+use crate::level::Feature;
 use crate::mailbox::Request;
 use crate::store::{Pending, SpaceWaits, Store, Tenancy};
 use crate::upkeep::Task;
@@ -156,14 +157,15 @@ impl Tenants {
         parts.within(parts.request_timeout, self.until_running()).await.map(Some).ok_or_else(starting)
     }
 
-    /// Gives the cluster a directory of tenants. The caller must know that all members can read its entry: others stop at it.
+    /// Gives the cluster a directory of tenants.
     ///
     /// # Errors
-    /// If the cluster has no quorum.
+    /// If the cluster has no quorum, or its feature level is too low.
     pub async fn found(&self) -> Result<Arc<Host>, TenantError> {
         if let Some(host) = self.host().await? {
             return Ok(host);
         }
+        self.store.require(Feature::Tenants).await.map_err(TenantError::LevelTooLow)?;
         let parts = &*self.store.0;
         let cluster = Arc::clone(&parts.link.configuration.borrow());
         let mut founders = Configuration::of(cluster.voters.iter().copied());
@@ -212,6 +214,8 @@ pub(crate) fn attach(
             incarnation: store.0.identity.incarnation,
             founders,
             roster: roster.subscribe(),
+            levels: store.0.levels.clone(),
+            member_name: member_name(&store),
             template,
             memory_bytes_max: Arc::clone(&member.memory_bytes_max),
             idle_timeout_ms: Arc::clone(&member.idle_timeout_ms),
@@ -232,6 +236,11 @@ pub(crate) fn attach(
             roster_of(&store).into_iter().for_each(|now| drop(roster.send_replace(now)));
         }
     })
+}
+
+fn member_name(store: &Store) -> MemberName {
+    let parts = Arc::downgrade(&store.0); // weak, because the store holds the tenants
+    Arc::new(move |id| parts.upgrade().map_or_else(|| format!("{:x}", id.0), |parts| Store::of(parts).member_name(id)))
 }
 
 /// None while the state cannot be read.

@@ -20,6 +20,7 @@ use kontiki_shards::{Error, Policy, Right, Rights, Scope, StoreState};
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode, utf8_percent_encode};
 use tonic::Status;
 
+use crate::envelope::FEATURE_LEVEL;
 use crate::shared::Server;
 
 /// The header in which a store that passes on a call names its caller. It is empty for one without a name.
@@ -31,6 +32,8 @@ pub(crate) struct Caller {
     name: Option<Arc<str>>,
     /// The name in [`FORWARDED_FOR`]. It counts only if the sender may do everything anyway, so it can only take rights away.
     forwarded_for: Option<Arc<str>>,
+    /// The highest feature level that the caller supports. 0 for other clients, and for releases without levels.
+    pub(crate) supported_level: u32,
 }
 
 /// The server, as one request of a caller may use it.
@@ -61,7 +64,8 @@ impl Caller {
     pub(crate) fn new(name: Option<Arc<str>>, headers: &HeaderMap) -> Caller {
         let forwarded_for =
             headers.get(&FORWARDED_FOR).map(|name| percent_decode(name.as_bytes()).decode_utf8_lossy().into());
-        Caller { name, forwarded_for }
+        let level = headers.get(&FEATURE_LEVEL).and_then(|level| level.to_str().ok()?.parse().ok());
+        Caller { name, forwarded_for, supported_level: level.unwrap_or(0) }
     }
 
     /// Names the caller for the store to which its call is passed on, which sees only this store's certificate.

@@ -1,5 +1,6 @@
 //! The cluster as JSON. Timestamps and the ID of the cluster are strings, because many readers round such large numbers.
 
+use kontiki_health::level::{LevelReport, MemberRelease};
 use kontiki_health::{Condition, State};
 use kontiki_shards::health::{ClusterDuty, Health};
 use kontiki_shards::{ClusterStatus, Keyspace, Labels, RangeInfo, StoreState, StoreStatus, Survival};
@@ -52,6 +53,7 @@ pub fn health(health: &Health) -> Value {
     }
     json["old_version_bytes"] = health.old_bytes.into();
     json["survival"] = survival(&health.survival);
+    json["feature_level"] = health.level.as_ref().map(feature_level).into();
     json["duties"] = health.duties.iter().map(duty).collect();
     json["backups"] = json!({ "scheduled": health.has_backups, "inventory": health.backups });
     json["verdict"] = json!({
@@ -160,4 +162,15 @@ pub fn locks(report: &Report, keyspaces: &[Keyspace]) -> Value {
     };
     let locks: Value = report.locks.iter().map(lock).collect();
     json!({ "locks": locks, "more": report.more, "silent_stores": report.silent })
+}
+
+fn feature_level(report: &LevelReport) -> Value {
+    let store = |it: &MemberRelease| json!({ "id": it.id.parse::<u64>().ok(), "release": it.release, "supported_level": it.supported_level });
+    json!({
+        "level": report.level,
+        "held": report.is_held(),
+        "rollback_possible": report.rollback_possible,
+        "stores": report.members.iter().map(store).collect::<Value>(),
+        "text": report.describe(),
+    })
 }

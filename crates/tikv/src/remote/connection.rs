@@ -90,6 +90,7 @@ impl Connection {
         (*request.method_mut(), *request.uri_mut()) = (http::Method::POST, self.uri);
         request.headers_mut().insert(header::CONTENT_TYPE, CONTENT_TYPE);
         request.headers_mut().insert(header::TE, HeaderValue::from_static("trailers"));
+        request.headers_mut().insert(&envelope::FEATURE_LEVEL, kontiki_shards::SUPPORTED_LEVEL.into());
         let (response, mut body) =
             self.sender.send_request(request, false).map_err(|error| Lost::Before(error.to_string()))?;
         // If this fails, the stream has ended, and the response has the reason.

@@ -185,6 +185,9 @@ async fn own_call(server: &Server, caller: &Caller, bytes: &[u8]) -> Result<Resp
     }
     let (to, request) = envelope::unpack_request(bytes)?;
     check_addressee(server, to)?;
+    if matches!(request, kontiki_shards::Request::Steer(kontiki_shards::Steer::Join { id: None, .. })) {
+        server.store.check_level_of_newcomer(caller.supported_level)?;
+    }
     caller.admit(server).await?.call(request).await?
 }
 

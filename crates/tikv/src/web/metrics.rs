@@ -8,7 +8,7 @@ use kontiki_code_size::CollectTree;
 use kontiki_health::{ClusterHealth, State};
 use kontiki_rpc_server::ConnectionCounters;
 use kontiki_rpc_server::certificates::renewal_status;
-use kontiki_rpc_server::metrics::{Text, duties};
+use kontiki_rpc_server::metrics::{Text, duties, level};
 use kontiki_shards::{
     ClusterStatus, Counters, DiskStatus, Keyspace, Level, Request, Response, Store, StoreState, StoreStatus, Warning,
     backup,
@@ -36,6 +36,7 @@ pub(super) async fn text(server: &Server) -> String {
     single(&mut text, "kontiki_store_resolved_reads_total", help, server.store.resolved_reads());
     backups(&mut text, &server.store.backup_status());
     background_duties(&mut text, server);
+    level::write(&mut text, &server.store.level_report());
     waiting(&mut text, false);
     warnings(&mut text, &server.store);
     if let Ok(status) = responses::cluster(&server.store).await {

@@ -168,7 +168,7 @@ fn samples(metrics: &str, harmless: &Harmless) -> String {
 
 fn of_cluster(cluster: &Cluster, harmless: &Harmless) -> Vec<(String, String)> {
     let answers = cluster.facts.answers.iter().map(|answer| match &answer.status {
-        Ok(status) => json!({ "endpoint": answer.endpoint, "status": status }),
+        Ok(status) => json!({ "endpoint": answer.endpoint, "status": status.to_etcd() }),
         Err(trouble) => json!({ "endpoint": answer.endpoint, "error": trouble.text }),
     });
     let members = json!({ "members": cluster.facts.members.as_ref().ok(), "endpoints": Value::from_iter(answers) });

@@ -2,11 +2,12 @@
 
 use std::hash::{BuildHasher as _, RandomState};
 
-use kontiki_api::rpc::{RangeRequest, StatusResponse};
+use kontiki_api::rpc::RangeRequest;
 use kontiki_cli::doctor::words::{shell, shell_path};
 use kontiki_cli::output::gotext;
 use kontiki_etcd_client::keys::prefix_end;
 use kontiki_etcd_client::settings::Settings;
+use kontiki_etcd_health::status::MemberStatus;
 
 use super::super::args::Options;
 use super::super::look::Cluster;
@@ -62,7 +63,7 @@ impl<'a> Case<'a> {
     }
 
     /// The status that a visited member has reported.
-    pub fn status(&self, visit: &Visit) -> Option<&'a StatusResponse> {
+    pub fn status(&self, visit: &Visit) -> Option<&'a MemberStatus> {
         self.cluster.facts.answers.iter().find(|answer| answer.endpoint == visit.endpoint)?.status.as_ref().ok()
     }
 

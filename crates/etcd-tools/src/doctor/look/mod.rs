@@ -122,7 +122,7 @@ fn add_quotas(facts: &mut Facts, visits: &[Visit]) {
         let visit = visits.iter().find(|visit| visit.id == status.header.map(|header| header.member_id));
         if let (0, Some(quota)) = (status.db_size_quota, visit.and_then(|v| v.value("etcd_server_quota_backend_bytes")))
         {
-            status.db_size_quota = quota as i64;
+            status.set_quota(quota as i64);
         }
     }
 }
