@@ -93,6 +93,12 @@ pub trait BatchMachine: Send + Sized + 'static {
         Err("a durable state machine must implement BatchMachine::make_durable".into())
     }
 
+    /// A checksum that all encodings of this command share, if there can be several.
+    #[doc(hidden)]
+    fn normalized_checksum(&self, _command: &[u8]) -> Option<u32> {
+        None
+    }
+
     /// Same as [`StateMachine::split`]. A durable state machine cannot be split.
     ///
     /// # Errors

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use kontiki_code_size::CollectTree;
+use kontiki_engine::level::LevelPolicy;
 use kontiki_log::Options as LogOptions;
 use kontiki_raft::{GroupId, NodeId};
 use kontiki_tls::{Acceptor, Connector};
@@ -56,6 +57,7 @@ pub struct Builder<M> {
     expected_groups: usize,
     joins: bool,
     forced: bool,
+    holds_level: bool,
     imports: BTreeMap<GroupId, PathBuf>,
     pub(crate) settings: Settings,
     pub(crate) limits: Limits,
@@ -91,6 +93,7 @@ impl<M: BatchMachine> Builder<M> {
             expected_groups: 0,
             joins: false,
             forced: false,
+            holds_level: false,
             imports: BTreeMap::new(),
             settings: Settings::default(),
             limits: Limits::default(),
@@ -102,6 +105,13 @@ impl<M: BatchMachine> Builder<M> {
     /// Stores the data in this directory, which is created if necessary. Only one node can use the directory at a time.
     pub fn data_dir(mut self, path: impl AsRef<Path>) -> Self {
         self.storage = Some(Storage::Directory(path.as_ref().to_owned()));
+        self
+    }
+
+    /// Keeps the cluster's feature level from rising while this node is a member, so that all members can be rolled back
+    /// after an upgrade of this library or of your application. New kinds of commands are refused meanwhile.
+    pub fn hold_feature_level(mut self) -> Self {
+        self.holds_level = true;
         self
     }
 
@@ -272,6 +282,7 @@ impl<M: BatchMachine> Builder<M> {
             imports: self.imports.clone(),
             kind: self.kind,
             limits: self.limits,
+            level: LevelPolicy { is_held: self.holds_level, ..LevelPolicy::default() },
         })
     }
 

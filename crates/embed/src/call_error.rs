@@ -215,6 +215,14 @@ pub enum CallError {
     /// The node has stopped.
     #[error("this node has stopped")]
     Stopped,
+    /// Some member may be unable to decode the command, so it was not proposed. See [`guide::formats`](crate::guide::formats).
+    #[error("{reason}")]
+    NotSupported {
+        /// What is not supported, and what to do.
+        reason: String,
+        /// The members that must be upgraded or started, or must release their hold.
+        members: Vec<NodeId>,
+    },
 }
 
 impl CallError {

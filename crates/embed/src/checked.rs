@@ -365,8 +365,8 @@ impl Read for Reader {
 pub fn replace(disk: &dyn Disk, path: &Path, write: impl FnOnce(&mut Writer) -> io::Result<()>) -> io::Result<u64> {
     let new = path.with_extension("new");
     let mut writer = Writer::create(disk, &new)?;
-    write(&mut writer)?;
-    let bytes = writer.finish()?;
+    let written = write(&mut writer).and_then(|()| writer.finish());
+    let bytes = written.inspect_err(|_| drop(disk.remove(&new)))?;
     give_name(disk, &new, path)?;
     Ok(bytes)
 }

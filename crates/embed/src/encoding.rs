@@ -3,6 +3,7 @@
 pub mod shape;
 
 use std::borrow::Cow;
+use std::cell::RefCell;
 use std::io::Read;
 
 use serde::Serialize;
@@ -10,9 +11,12 @@ use serde::de::DeserializeOwned;
 
 use crate::batch::Failure;
 use crate::machine::Snapshot;
+use crate::schema::{Schema, trace};
 
 /// The first bytes of an encoded value. No text in UTF-8 begins like this.
 pub const MARKER: [u8; 2] = [0xff, b'T'];
+/// The first bytes of a snapshot that begins with the length and the bytes of its schema. An encoded value follows.
+const DESCRIBED: [u8; 2] = [0xff, b'S'];
 /// Room for a typical command or result, so that its buffer does not have to grow.
 const TYPICAL_BYTES: usize = 64;
 
@@ -33,15 +37,38 @@ pub struct RoundTrip(#[source] pub Failure);
 pub struct Versioned<'a> {
     version: u16,
     bytes: Cow<'a, [u8]>,
+    origin: Origin,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+enum Origin {
+    Plain,
+    /// A snapshot with the schema of the type that was encoded.
+    Described(Vec<u8>),
+    /// There is no value; see [`Versioned::probe`].
+    Probe,
+}
+
+thread_local! {
+    /// The type as which a probe was decoded.
+    static PROBED: RefCell<Option<Schema>> = const { RefCell::new(None) };
 }
 
 impl<'a> Versioned<'a> {
     #[inline]
     pub(crate) fn parse(bytes: &'a [u8]) -> Versioned<'a> {
         match bytes.strip_prefix(&MARKER).and_then(<[u8]>::split_first_chunk) {
-            Some((version, rest)) => Versioned { version: u16::from_le_bytes(*version), bytes: rest.into() },
-            None => Versioned { version: 0, bytes: bytes.into() },
+            Some((version, rest)) => {
+                Versioned { version: u16::from_le_bytes(*version), bytes: rest.into(), origin: Origin::Plain }
+            }
+            None => Versioned { version: 0, bytes: bytes.into(), origin: Origin::Plain },
         }
+    }
+
+    /// Gives `convert` an empty command of this version. Also returns the type that it has tried to decode, if any.
+    pub(crate) fn probe<R>(version: u16, convert: impl FnOnce(&Versioned<'_>) -> R) -> (R, Option<Schema>) {
+        let result = convert(&Versioned { version, bytes: Cow::Borrowed(&[]), origin: Origin::Probe });
+        (result, PROBED.take())
     }
 
     /// Reads a snapshot of any version that [`Snapshot::encode_version`] has written.
@@ -51,11 +78,15 @@ impl<'a> Versioned<'a> {
     pub fn read(snapshot: &mut dyn Read) -> Result<Versioned<'a>, Failure> {
         let mut bytes = Vec::new();
         snapshot.read_to_end(&mut bytes)?;
-        let parsed = Versioned::parse(&bytes);
+        let (origin, value) = match bytes.strip_prefix(&DESCRIBED).and_then(split_schema) {
+            Some((schema, value)) => (Origin::Described(schema.to_vec()), value),
+            None => (Origin::Plain, &bytes[..]),
+        };
+        let parsed = Versioned::parse(value);
         let version = parsed.version;
         let header = bytes.len() - parsed.bytes.len();
         bytes.drain(..header);
-        Ok(Versioned { version, bytes: bytes.into() })
+        Ok(Versioned { version, bytes: bytes.into(), origin })
     }
 
     /// The version with which the value was written, or 0 for plain bytes from the byte-level API.
@@ -67,16 +98,42 @@ impl<'a> Versioned<'a> {
     /// The bytes after the version.
     #[must_use]
     pub fn as_bytes(&self) -> &[u8] {
+        if self.origin == Origin::Probe {
+            PROBED.with_borrow_mut(|probed| _ = probed.get_or_insert_with(Schema::opaque));
+        }
         &self.bytes
     }
 
     /// Decodes the value as the type that belongs to its version.
     ///
     /// # Errors
-    /// If the bytes do not match that type.
+    /// If the bytes do not match that type, or a snapshot was written from a type that differs incompatibly.
     pub fn decode<T: DeserializeOwned>(&self) -> Result<T, Failure> {
+        match &self.origin {
+            Origin::Plain => {}
+            Origin::Described(written) => check_state(self.version, written, &trace::trace::<T>())?,
+            Origin::Probe => {
+                PROBED.set(Some(trace::trace::<T>()));
+                return Err("the node is only asking which versions the application can decode".into());
+            }
+        }
         whole(&self.bytes)
     }
+}
+
+/// Splits the schema from the value. Bytes of the byte-level API that happen to begin like a schema lack the value's marker.
+fn split_schema(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (length, rest) = bytes.split_first_chunk()?;
+    rest.split_at_checked(u32::from_le_bytes(*length) as usize).filter(|(_, value)| value.starts_with(&MARKER))
+}
+
+fn check_state(version: u16, written: &[u8], own: &Schema) -> Result<(), Failure> {
+    let Some(conflict) = own.compare(&postcard::from_bytes(written)?, "State").conflict else { return Ok(()) };
+    Err(format!(
+        "the state of version {version} has changed: {conflict}. Undo the change, or keep the old type and write the new \
+         one with Snapshot::encode_version"
+    )
+    .into())
 }
 
 /// Bytes that are left over belong to a field that this program does not know.
@@ -135,10 +192,19 @@ impl Snapshot {
         state: &T,
     ) -> Result<Snapshot, Failure> {
         let encoded = encode(MARKER, version, state, ANY_DEPTH).map_err(RoundTrip)?;
-        Ok(Snapshot::write_later(move |out| {
+        let mut snapshot = Snapshot::write_later(move |out| {
             let bytes = encoded.verify::<T>().map_err(RoundTrip)?;
             Ok(out.write_all(&bytes)?)
-        }))
+        });
+        snapshot.schema = Some(trace::encoded::<T>);
+        Ok(snapshot)
+    }
+
+    /// The same snapshot after its schema, if it has one. Releases without feature levels cannot read the result.
+    pub(crate) fn described(self) -> Snapshot {
+        let Some(schema) = self.schema.map(|schema| schema()) else { return self };
+        let length = u32::try_from(schema.len()).expect("a schema has a limited number of nodes");
+        self.after([&DESCRIBED[..], &length.to_le_bytes(), &schema].concat())
     }
 
     /// Decodes a state that [`Snapshot::encode`] has written.

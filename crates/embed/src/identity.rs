@@ -6,6 +6,7 @@
 use std::path::Path;
 
 use bytes::{Buf, BufMut};
+use kontiki_engine::level::LevelRecord;
 use kontiki_raft::{GroupId, Incarnation, NodeId};
 use kontiki_world::Disk;
 
@@ -24,6 +25,8 @@ pub struct Identity {
     /// number.
     pub incarnation: Incarnation,
     bootstraps: Vec<Bootstrap>,
+    /// Follows the other fields once a level is promised. Releases without levels then refuse the file.
+    pub level: LevelRecord,
 }
 
 /// Groups that were bootstrapped with the same initial members.
@@ -37,7 +40,7 @@ struct Bootstrap {
 
 impl Identity {
     pub fn new(cluster: u64, member: NodeId, incarnation: Incarnation) -> Identity {
-        Identity { cluster, member, incarnation, bootstraps: Vec::new() }
+        Identity { cluster, member, incarnation, bootstraps: Vec::new(), level: LevelRecord::default() }
     }
 
     /// Reads the identity. `None` if the directory is new.
@@ -117,6 +120,9 @@ impl Identity {
                 out.put_u64_le(*last);
             }
         }
+        if self.level != LevelRecord::default() {
+            out.extend(self.level.encode());
+        }
         out
     }
 
@@ -134,6 +140,7 @@ impl Identity {
             }
             bootstraps.push(bootstrap);
         }
-        bytes.is_empty().then_some(Identity { cluster, member, incarnation, bootstraps })
+        let level = if bytes.is_empty() { LevelRecord::default() } else { LevelRecord::read(&mut bytes)? };
+        bytes.is_empty().then_some(Identity { cluster, member, incarnation, bootstraps, level })
     }
 }

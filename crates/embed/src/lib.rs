@@ -24,8 +24,11 @@ mod builder;
 mod call_error;
 mod calls;
 mod checked;
+mod checked_clock;
 mod conflict;
 mod context;
+#[cfg(feature = "serde")]
+mod description;
 mod digests;
 mod divergences;
 #[cfg(feature = "serde")]
@@ -43,6 +46,7 @@ mod identity;
 mod import;
 mod incarnations;
 mod interrupt;
+mod leftovers;
 mod limits;
 mod machine;
 mod mark;
@@ -56,6 +60,10 @@ mod reads;
 mod remote;
 mod replica;
 mod replicas;
+#[cfg(feature = "serde")]
+mod restrictions;
+#[cfg(feature = "serde")]
+mod schema;
 mod session;
 mod sessions;
 mod settings;
@@ -78,6 +86,8 @@ pub mod typed;
 #[cfg(feature = "serde")]
 mod typed_command;
 mod unused;
+mod upgrade_status;
+mod versions;
 mod views;
 mod waiting;
 mod workers;
@@ -113,6 +123,7 @@ pub use transport::{BadMessage, Inbox, Transport};
 #[cfg(feature = "serde")]
 #[allow(deprecated, reason = "released programs still use these items")]
 pub use typed_command::{Encoded, TypedCommand};
+pub use upgrade_status::{MemberVersion, UpgradeStatus};
 
 /// The Raft configuration in [`Holding::members`], and the types that it refers to.
 pub mod configuration {

@@ -111,7 +111,12 @@ pub trait StateMachine: Send + 'static {
 type WriteLater = Box<dyn FnOnce(&mut dyn Write) -> Result<(), RestoreError> + Send>;
 
 /// The complete state of a state machine: bytes, or a function that writes them later.
-pub struct Snapshot(pub(crate) Content);
+pub struct Snapshot {
+    pub(crate) content: Content,
+    /// Returns the schema of the encoded type, if the state is one.
+    #[cfg_attr(not(feature = "serde"), allow(dead_code, reason = "only the typed API has schemas"))]
+    pub(crate) schema: Option<fn() -> std::rc::Rc<[u8]>>,
+}
 
 /// The two kinds of snapshots.
 pub(crate) enum Content {
@@ -127,7 +132,7 @@ impl Snapshot {
     /// If `write` fails for a checkpoint, the replica stops. If it fails for the initial state of a group that is being
     /// created, the node stops.
     pub fn write_later(write: impl FnOnce(&mut dyn Write) -> Result<(), RestoreError> + Send + 'static) -> Snapshot {
-        Snapshot(Content::Later(Box::new(write)))
+        Snapshot { content: Content::Later(Box::new(write)), schema: None }
     }
 
     /// The same snapshot, after these bytes.
@@ -140,7 +145,7 @@ impl Snapshot {
 
     /// Writes the state.
     pub(crate) fn write(self, out: &mut dyn Write) -> Result<(), RestoreError> {
-        match self.0 {
+        match self.content {
             Content::Ready(bytes) => out.write_all(&bytes).map_err(Into::into),
             Content::Later(write) => catch(|| write(out)),
         }
@@ -149,13 +154,13 @@ impl Snapshot {
 
 impl<B: Into<Bytes>> From<B> for Snapshot {
     fn from(bytes: B) -> Snapshot {
-        Snapshot(Content::Ready(bytes.into()))
+        Snapshot { content: Content::Ready(bytes.into()), schema: None }
     }
 }
 
 impl fmt::Debug for Snapshot {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.0 {
+        match &self.content {
             Content::Ready(bytes) => write!(f, "Snapshot({} bytes)", bytes.len()),
             Content::Later(_) => write!(f, "Snapshot(written later)"),
         }

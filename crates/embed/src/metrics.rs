@@ -8,6 +8,7 @@ use kontiki_engine::Timings;
 use kontiki_raft::GroupId;
 
 use crate::adapter::common::Common;
+use crate::upgrade_status::UpgradeStatus;
 
 /// Number of groups that are named.
 const BUSIEST: usize = 10;
@@ -50,6 +51,13 @@ pub struct Metrics {
     pub scrub_stalled: bool,
     /// When this node's TLS certificate or one of its issuers expires. `None` without TLS. Alert well before that time.
     pub certificate_expiry: Option<SystemTime>,
+    /// How far this node's clock is ahead of the other members' clocks, in milliseconds, if that exceeds three seconds. The
+    /// node then uses their time. Alert on any value other than zero.
+    pub clock_error_ms: i64,
+    /// The feature level that the cluster has committed.
+    pub feature_level: u32,
+    /// See [`UpgradeStatus::rollback_possible`].
+    pub rollback_possible: bool,
     /// Entries that are committed but not yet applied on this node.
     pub unapplied: u64,
     /// Size of the log files, in bytes.
@@ -63,7 +71,11 @@ pub struct Metrics {
 impl Metrics {
     pub(crate) fn collect<M>(common: &Common<M>, timings: &Timings) -> Metrics {
         let writes = timings.log_write.snapshot();
+        let upgrade = UpgradeStatus::of(&common.versions);
         let mut metrics = Metrics {
+            clock_error_ms: common.timers.wall.read().1,
+            feature_level: upgrade.feature_level,
+            rollback_possible: upgrade.rollback_possible,
             log_bytes: timings.log_bytes.load(Relaxed),
             lost_durable_data: common.broken_promise.get().is_some(),
             leader_changes: common.leader_changes.load(Relaxed),
@@ -107,6 +119,9 @@ impl Metrics {
             ("files_gone", self.files_gone.into()),
             ("scrub_stalled", self.scrub_stalled.into()),
             ("lost_durable_data", self.lost_durable_data.into()),
+            ("clock_error_seconds", self.clock_error_ms.unsigned_abs() / 1_000),
+            ("feature_level", self.feature_level.into()),
+            ("rollback_possible", self.rollback_possible.into()),
             ("unapplied_entries", self.unapplied),
             ("log_bytes", self.log_bytes),
         ];

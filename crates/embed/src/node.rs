@@ -19,6 +19,7 @@ use crate::group::Group;
 use crate::metrics::Metrics;
 use crate::node::lifecycle::Operation;
 use crate::node::process::Process;
+use crate::upgrade_status::UpgradeStatus;
 
 /// Byte-level API; new code uses [`typed::Node`](crate::typed::Node).
 ///
@@ -163,6 +164,12 @@ impl<M: BatchMachine> Node<M> {
             scrub_stalled,
             ..Metrics::collect(&self.process.context.common, &self.process.timings)
         }
+    }
+
+    /// Returns the cluster's feature level, the release of each member, and whether a rollback is possible.
+    #[must_use]
+    pub fn upgrade_status(&self) -> UpgradeStatus {
+        UpgradeStatus::of(&self.process.context.common.versions)
     }
 
     /// Returns the traffic between this node and its peers since the node started.

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use kontiki_engine::level::Levels;
 use kontiki_raft::GroupId;
 use kontiki_world::Disk;
 
@@ -16,6 +17,8 @@ pub struct Place<'a> {
     pub(crate) dir: Option<PathBuf>,
     pub(crate) disk: &'a Arc<dyn Disk>,
     pub(crate) is_real: bool,
+    #[cfg_attr(not(feature = "serde"), allow(dead_code, reason = "only the typed API depends on the level"))]
+    pub(crate) levels: &'a Levels,
 }
 
 impl Place<'_> {

@@ -393,6 +393,7 @@ impl<M: BatchMachine> Members<M> {
             imports: BTreeMap::new(),
             kind: self.kind,
             limits: self.limits.unwrap_or_default(),
+            level: Default::default(),
         }
     }
 

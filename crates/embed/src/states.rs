@@ -19,6 +19,7 @@ use kontiki_world::{Disk, remedy};
 
 use crate::checked::{Problem, Reader};
 use crate::error::{StartError, io};
+use crate::leftovers;
 use crate::states::head::{Content, Head};
 
 /// The groups are spread over this many bundles and directories.
@@ -27,7 +28,7 @@ const BUCKETS: u64 = 256;
 /// The directory of the checkpoints.
 pub struct States {
     pub disk: Arc<dyn Disk>,
-    dir: PathBuf,
+    pub dir: PathBuf,
     queue: save::Queue,
 }
 
@@ -109,6 +110,7 @@ impl States {
                 Err(error) if error.kind() == ErrorKind::NotFound => continue,
                 listed => listed.map_err(io("list", dir.display()))?,
             };
+            leftovers::remove_unfinished(&*self.disk, &dir, &names);
             sync(&dir)?;
             for group in names.iter().filter_map(|name| u64::from_str_radix(name, 16).ok()) {
                 found.entry(GroupId(group)).or_default().has_file = true;

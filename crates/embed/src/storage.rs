@@ -8,11 +8,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kontiki_engine::level::LevelPolicy;
 use kontiki_engine::{Engine, Holding, Settings as EngineSettings};
 use kontiki_log::{Finding, Identity as LogIdentity, Log, Options as LogOptions};
 use kontiki_raft::{GroupId, Incarnation, NodeId};
 use kontiki_world::data_dir::take_over;
-use kontiki_world::{Clock, DirectoryLock, Disk, Entropy};
+use kontiki_world::{Clock, DirectoryLock, Disk, Entropy, RealDisk};
 
 use crate::adapter::Adapter;
 use crate::adapter::common::{Common, Kind, Machines, Make};
@@ -24,10 +25,12 @@ use crate::identity::Identity;
 use crate::import::Imports;
 use crate::incarnations::Incarnations;
 use crate::interrupt::Interrupt;
+use crate::leftovers;
 use crate::limits::Limits;
 use crate::states::States;
 use crate::storage::groups::{Inventory, add_groups};
 use crate::unused;
+use crate::versions::{self, Described, History, Opening, Versions};
 use crate::workers::Workers;
 
 /// Where the data is, and from where time and chance come.
@@ -59,6 +62,7 @@ pub struct Plan {
     pub imports: BTreeMap<GroupId, PathBuf>,
     pub kind: Kind,
     pub limits: Limits,
+    pub level: LevelPolicy,
 }
 
 /// An open node.
@@ -113,7 +117,8 @@ fn open_as<M: BatchMachine>(
     if ["identity", "log"].iter().all(|name| disk.exists(&dir.join(name)).is_ok_and(|exists| !exists)) {
         imports.begin(&**disk, |_| false)?;
     }
-    let identity = identify(plan, environment)?;
+    let described = plan.kind.describe.map(|describe| describe());
+    let (identity, history) = identify(plan, environment, described.as_ref())?;
     let log_identity = LogIdentity { cluster_id: plan.cluster, member_id: plan.member.0 };
     let opened = Log::open(Arc::clone(disk), &dir.join("log"), log_identity, environment.log);
     let (mut log, mut recovered) = opened.map_err(|error| StartError::Storage(error.to_string()))?;
@@ -126,16 +131,28 @@ fn open_as<M: BatchMachine>(
     let forced =
         if only_looks { BTreeSet::new() } else { groups_to_force(&**disk, dir, plan.force_new_cluster, &recovered)? };
     let states = States::new(Arc::clone(disk), dir.join("states"));
+    for place in [dir, &states.dir].into_iter().filter(|_| !only_looks) {
+        leftovers::remove_with_exports(&**disk, place, environment.export_disk.as_deref().unwrap_or(&RealDisk));
+    }
     let incarnations = Incarnations::open(&**disk, dir.join("returned"), identity.incarnation)?;
     let divergences = Divergences::open(Arc::clone(disk), dir.join("diverged"))?;
     let machines = machines(plan, environment, make);
+    let opening = Opening {
+        policy: plan.level,
+        described,
+        history,
+        clock: Arc::clone(clock),
+        boot: entropy.draw(),
+        records_release: !only_looks,
+    };
+    let versions = Versions::open(disk, dir, &identity, opening)?;
     let common = Arc::new(Common::new(
         plan.member,
         incarnations,
         states,
         divergences,
-        Arc::clone(clock),
-        Arc::clone(entropy),
+        versions,
+        (Arc::clone(clock), Arc::clone(entropy)),
         machines,
     ));
 
@@ -155,6 +172,7 @@ fn open_as<M: BatchMachine>(
         plan.limits.log_bytes().div_ceil(environment.log.segment_bytes.max(LogOptions::default().segment_bytes)),
     );
     engine.remember_forks(Arc::clone(disk), dir).map_err(io("read the `forks` file in", dir.display()))?;
+    engine.use_levels(&common.versions.levels);
     if plan.sleep_after < Duration::MAX {
         engine.let_groups_sleep(plan.sleep_after, entropy.draw());
     }
@@ -220,8 +238,13 @@ fn refuse_join_after_bootstrap<M: BatchMachine>(
     }
 }
 
-/// Reads the identity of the directory, or creates one, and records who founds the new groups.
-fn identify(plan: &Plan, environment: &Environment) -> Result<Identity, StartError> {
+/// Reads the identity of the directory, or creates one, and records who founds the new groups. Refuses a release
+/// that cannot use the directory.
+fn identify(
+    plan: &Plan,
+    environment: &Environment,
+    described: Option<&Described>,
+) -> Result<(Identity, History), StartError> {
     let Environment { disk, dir, entropy, .. } = environment;
     let path = dir.join("identity");
     let mut found = Identity::read(&**disk, &path)?;
@@ -265,10 +288,17 @@ fn identify(plan: &Plan, environment: &Environment) -> Result<Identity, StartErr
             plan.cluster
         )));
     }
+    if let Some(objection) = identity.level.objection(plan.level.supported) {
+        return Err(StartError::Settings(format!("cannot use {}: {objection}", dir.display())));
+    }
+    let history = match described {
+        Some(described) if !is_new => versions::check(&**disk, dir, &identity.level, described)?,
+        _ => History::default(),
+    };
     let new: Vec<GroupId> = plan.groups.iter().copied().filter(|group| identity.founders(*group).is_none()).collect();
     if is_new || !new.is_empty() {
         identity.found(new, &plan.founders);
         identity.write(&**disk, &path)?;
     }
-    Ok(identity)
+    Ok((identity, history))
 }

@@ -6,11 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use kontiki_engine::level::Levels;
 use kontiki_raft::GroupId;
 use kontiki_sync::Mutex;
 use kontiki_world::{Clock, before};
 use tokio::sync::Notify;
 
+use crate::checked_clock::CheckedClock;
 use crate::time::Timestamp;
 
 /// A group's time that is ahead of the wall clock runs slower by one part in this many, until the two agree again.
@@ -26,6 +28,7 @@ const TICK_AGAIN: Duration = Duration::from_millis(100);
 
 pub struct Timers {
     clock: Arc<dyn Clock>,
+    pub wall: CheckedClock,
     table: Mutex<Table>,
     /// Wakes the timer's task.
     pub changed: Notify,
@@ -99,12 +102,17 @@ impl Table {
 }
 
 impl Timers {
-    pub fn new(clock: Arc<dyn Clock>) -> Timers {
-        Timers { clock, table: Mutex::default(), changed: Notify::new() }
+    pub fn new(clock: Arc<dyn Clock>, levels: Levels) -> Timers {
+        Timers {
+            wall: CheckedClock::new(Arc::clone(&clock), levels),
+            clock,
+            table: Mutex::default(),
+            changed: Notify::new(),
+        }
     }
 
     fn wall_clock(&self) -> Timestamp {
-        Timestamp::from_millis(self.clock.time_of_day_ms())
+        Timestamp::from_millis(self.wall.time_of_day_ms())
     }
 
     /// The time for an entry that this leader appends now.
@@ -210,7 +218,8 @@ mod tests {
 
     #[test]
     fn a_flood_of_deadlines_gets_its_ticks_in_turn() {
-        let timers = Timers::new(Arc::new(kontiki_world::RealClock::default()));
+        let timers =
+            Timers::new(Arc::new(kontiki_world::RealClock::default()), crate::versions::Versions::for_test().levels);
         let past = Timestamp::from_millis(1);
         for group in (0..1_000).map(GroupId) {
             timers.observe(group, past, Some(past));

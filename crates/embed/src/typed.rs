@@ -4,6 +4,7 @@
 //! [guide](crate::guide) builds a service step by step.
 
 mod builder;
+mod describe;
 pub(crate) mod erased;
 mod group;
 mod leader;
@@ -17,6 +18,7 @@ mod session;
 #[cfg(feature = "simulator")]
 mod simulation;
 mod subscription;
+mod support;
 
 pub use builder::Builder;
 pub use group::Group;
@@ -40,6 +42,7 @@ pub use crate::encoding::Versioned;
 #[doc(no_inline)]
 pub use crate::{
     BadMessage, Bytes, CallError, Cause, Conflict, Disk, DiskFile, Divergence, Failure, Follower, GroupId, Holding,
-    Inbox, Index, Limits, LogPosition, Members, Metrics, Network, NodeId, OpenMode, ParseIdError, Place, Record,
-    Report, SessionId, Settings, ShutdownTimeout, Snapshot, StartError, Status, Term, Timestamp, Traffic, Transport,
+    Inbox, Index, Limits, LogPosition, MemberVersion, Members, Metrics, Network, NodeId, OpenMode, ParseIdError, Place,
+    Record, Report, SessionId, Settings, ShutdownTimeout, Snapshot, StartError, Status, Term, Timestamp, Traffic,
+    Transport, UpgradeStatus,
 };

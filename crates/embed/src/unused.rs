@@ -11,6 +11,7 @@ use kontiki_world::Disk;
 
 use crate::error::StartError;
 use crate::identity::Identity;
+use crate::versions::FORMATS_FILE;
 
 /// Runs `open`, which must not contact other nodes. If it fails in a new directory, the directory stays new.
 pub fn undo_on_failure<T>(
@@ -51,7 +52,7 @@ pub fn is_replaceable(disk: &Arc<dyn Disk>, dir: &Path, former: &Identity, clust
 pub fn remove(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     remove_log(disk, &dir.join("log"))?;
     disk.clear_dir(&dir.join("log"))?;
-    for path in ["commits", "addresses", "identity"].map(|name| dir.join(name)) {
+    for path in ["commits", "addresses", FORMATS_FILE, "identity"].map(|name| dir.join(name)) {
         if disk.exists(&path)? {
             disk.remove(&path)?;
         }

@@ -19,6 +19,7 @@ mod lock_service;
 mod one_node;
 mod operating;
 mod refused_starts;
+mod releases;
 mod restores;
 mod retries;
 mod services;

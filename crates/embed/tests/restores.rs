@@ -195,3 +195,56 @@ async fn removing_a_healthy_leader_does_not_hide_a_divergence() {
     wrong.shutdown().await.unwrap();
     assert_eq!(start(member(3)).await.metrics().diverged, 1);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_start_removes_the_files_of_interrupted_operations() {
+    /// Its snapshots wait for a gate while they are written.
+    struct Slow(Gate);
+
+    impl kontiki_embed::StateMachine for Slow {
+        fn apply(&mut self, _: &[u8]) -> kontiki_embed::Bytes {
+            kontiki_embed::Bytes::new()
+        }
+
+        fn snapshot(&self) -> kontiki_embed::Snapshot {
+            let gate = self.0.clone();
+            kontiki_embed::Snapshot::write_later(move |_| {
+                gate.pass();
+                Ok(())
+            })
+        }
+
+        fn restore(&mut self, _: &mut dyn std::io::Read) -> Result<(), kontiki_embed::RestoreError> {
+            Ok(())
+        }
+    }
+
+    let (place, (key, gate)) = (tempfile::tempdir().unwrap(), Gate::new());
+    let (dir, crashed, exports) = (place.path().join("data"), place.path().join("crashed"), place.path().join("out"));
+    std::fs::create_dir(&exports).unwrap();
+    let start = async |dir: &std::path::Path| {
+        let gate = gate.clone();
+        kontiki_embed::Node::builder(NodeId(1)).data_dir(dir).start(move |_| Slow(gate.clone())).await.unwrap()
+    };
+    let node = start(&dir).await;
+    let (group, export) = (node.group(GROUP), exports.join("monday"));
+    let exporting = tokio::spawn(async move { group.export(export).await });
+    let count = |dir: &std::path::Path| std::fs::read_dir(dir).unwrap().count();
+    until("the export has begun", || count(&exports) == 1).await;
+    // The copy is what a crash at this moment leaves behind.
+    crate::copy::copy_over(&dir, &crashed);
+    let unfinished = ["diverged.new", "states/01.new", "states/01/1.new", "states/01/1.received.new"];
+    std::fs::create_dir_all(crashed.join("states/01")).unwrap();
+    unfinished.iter().for_each(|name| std::fs::write(crashed.join(name), "half").unwrap());
+
+    let restarted = start(&crashed).await;
+    assert_eq!((count(&exports), count(&crashed.join("states/01"))), (0, 0));
+    assert!(unfinished.iter().all(|name| !crashed.join(name).exists()));
+    drop(key);
+    assert!(exporting.await.unwrap().is_err(), "the copy has removed its file");
+    let is_note =
+        |entry: std::io::Result<std::fs::DirEntry>| entry.unwrap().path().extension().is_some_and(|it| it == "export");
+    assert!([&dir, &crashed].iter().all(|dir| !std::fs::read_dir(dir.join("states")).unwrap().any(is_note)));
+    restarted.shutdown().await;
+    node.shutdown().await;
+}

@@ -22,6 +22,7 @@ use crate::replica::Replica;
 use crate::replicas::Replicas;
 use crate::states::States;
 use crate::timers::Timers;
+use crate::versions::{Described, Versions};
 use crate::views::Views;
 use crate::waiting::Waiting;
 use crate::workers::Workers;
@@ -34,12 +35,14 @@ pub type Make<M> = Box<dyn Fn(&Place<'_>) -> Result<M, Failure> + Send + Sync>;
 pub struct Kind {
     pub is_durable: bool,
     pub is_typed: bool,
+    /// Describes the formats of a typed state machine.
+    pub describe: Option<fn() -> Described>,
 }
 
 impl Kind {
     #[allow(deprecated, reason = "the typed API is built on the same methods")]
     pub fn of<M: BatchMachine>() -> Kind {
-        Kind { is_durable: M::DURABLE, is_typed: false }
+        Kind { is_durable: M::DURABLE, is_typed: false, describe: None }
     }
 }
 
@@ -84,6 +87,7 @@ pub struct Common<M> {
     pub replicas: Replicas<M>,
     pub states: States,
     pub divergences: Divergences,
+    pub versions: Versions,
     pub views: Views,
     pub timers: Timers,
     pub renaming_export: Mutex<()>,
@@ -111,8 +115,8 @@ impl<M> Common<M> {
         incarnations: Incarnations,
         states: States,
         divergences: Divergences,
-        clock: Arc<dyn Clock>,
-        entropy: Arc<dyn Entropy>,
+        versions: Versions,
+        (clock, entropy): (Arc<dyn Clock>, Arc<dyn Entropy>),
         machines: Machines<M>,
     ) -> Common<M> {
         Common {
@@ -122,7 +126,8 @@ impl<M> Common<M> {
             states,
             divergences,
             views: Views::default(),
-            timers: Timers::new(clock),
+            timers: Timers::new(clock, versions.levels.clone()),
+            versions,
             renaming_export: Mutex::default(),
             configurations: Mutex::default(),
             has_other_members: AtomicBool::new(true),

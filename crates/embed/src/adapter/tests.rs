@@ -37,8 +37,8 @@ fn common_on(disk: Arc<dyn Disk>) -> Arc<Common<Log>> {
         incarnations,
         States::new(disk, "/states".into()),
         Divergences::open(Arc::new(SimDisk::new(1)), "/diverged".into()).unwrap(),
-        Arc::new(kontiki_world::RealClock::default()),
-        Arc::new(SeededEntropy::new(1)),
+        crate::versions::Versions::for_test(),
+        (Arc::new(kontiki_world::RealClock::default()), Arc::new(SeededEntropy::new(1))),
         machines,
     ))
 }

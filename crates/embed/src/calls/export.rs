@@ -15,6 +15,7 @@ use crate::calls::Caller;
 use crate::checked::Writer;
 use crate::import::open_export;
 use crate::interrupt::Interrupt;
+use crate::leftovers::{ExportNote, PARTIAL_EXTENSION};
 use crate::machine::Snapshot;
 use crate::state::State;
 use crate::states::head::Head;
@@ -61,8 +62,11 @@ impl<M> Export<M> {
             return Err("the file exists and is not an export: choose a different file name".into());
         }
         let mut partial = self.path.clone().into_os_string();
-        partial.push(format!(".{:08x}.partial", self.common.entropy.draw() as u32));
+        let token = self.common.entropy.draw() as u32;
+        partial.push(format!(".{token:08x}.{PARTIAL_EXTENSION}"));
         let partial = PathBuf::from(partial);
+        // An export must work without its note, because it is how data is rescued from a full disk.
+        let _note = ExportNote::write(&*self.common.states.disk, &self.common.states.dir, token, &partial);
         if let Err(error) = self.write_through(&partial, head, snapshot) {
             _ = self.disk().remove(&partial); // it may never have been created
             return Err(error);

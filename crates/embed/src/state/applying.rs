@@ -102,7 +102,8 @@ impl<M: BatchMachine> State<M> {
             }
             Request::ApplyOnce { session, serial, command }
             | Request::Timed { condition: Condition::Once { session, serial }, command, .. } => {
-                match self.sessions().admit(index, session, serial, command) {
+                let normalized = self.machine.normalized_checksum(command);
+                match self.sessions().admit(index, session, serial, command, normalized) {
                     Admission::New => Source::Execute { session: Some(session) },
                     Admission::Repeated => Source::Repeat(session),
                     Admission::Refused(error) => Source::Known(Err(error)),
@@ -127,6 +128,12 @@ impl<M: BatchMachine> State<M> {
 
     fn open_session(&mut self, index: Index, token: u64, limit: usize) -> Source {
         Source::Known(Ok(self.sessions().open(index, token, limit).to_le_bytes().to_vec().into()))
+    }
+
+    /// See [`Sessions::last`].
+    #[cfg(feature = "serde")]
+    pub fn last_in_session(&self, session: u64, serial: u64) -> Option<(u32, Bytes)> {
+        self.books.as_ref()?.sessions.last(session, serial)
     }
 
     fn sessions(&mut self) -> &mut Sessions {

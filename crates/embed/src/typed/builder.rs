@@ -178,6 +178,12 @@ impl<M: StateMachine> Builder<M> {
         Builder { inner: self.inner.cluster(number), ..self }
     }
 
+    /// Keeps the cluster's feature level from rising while this node is a member, so that all members can be rolled back
+    /// after an upgrade of this library or of your application. New kinds of commands are refused meanwhile.
+    pub fn hold_feature_level(self) -> Self {
+        Builder { inner: self.inner.hold_feature_level(), ..self }
+    }
+
     /// Sets the timeouts and intervals.
     pub fn settings(self, settings: Settings) -> Self {
         Builder { inner: self.inner.settings(settings), ..self }

@@ -4,6 +4,7 @@
 use std::any::Any;
 use std::io::Read;
 
+use kontiki_engine::level::Levels;
 use kontiki_raft::GroupId;
 
 use crate::adapter::common::{Kind, Make};
@@ -11,27 +12,34 @@ use crate::batch::{Applied, Batch, BatchMachine, Command, Failure, Outcome, Purp
 use crate::machine::Snapshot;
 use crate::place::Place;
 use crate::timeline::Effect;
+use crate::typed::describe::describe;
 use crate::typed::machine::sealed::Sealed;
 use crate::typed::machine::{ApplyError, Context, StateMachine};
-use crate::typed::reply::{decode_command, encode_result};
+use crate::typed::reply::{decode_command, encode_result, normalized_checksum};
 
 const NOT_DURABLE: &str = "the state machine is not durable";
 
-pub struct Erased(Box<dyn AnyMachine>);
+/// The feature level from which snapshots begin with the schema of their state.
+const DESCRIBED_SNAPSHOTS: u32 = 1;
+
+pub struct Erased {
+    machine: Box<dyn AnyMachine>,
+    levels: Levels,
+}
 
 impl Erased {
     pub fn kind<M: StateMachine>() -> Kind {
-        Kind { is_durable: M::Storage::DURABLE.is_some(), is_typed: true }
+        Kind { is_durable: M::Storage::DURABLE.is_some(), is_typed: true, describe: Some(describe::<M>) }
     }
 
     pub fn maker<M: StateMachine>(
         open: impl Fn(&Place<'_>) -> Result<M, Failure> + Send + Sync + 'static,
     ) -> Make<Erased> {
-        Box::new(move |place| Ok(Erased(Box::new(open(place)?))))
+        Box::new(move |place| Ok(Erased { machine: Box::new(open(place)?), levels: place.levels.clone() }))
     }
 
     pub fn get<M: StateMachine>(&self) -> &M {
-        let machine: &dyn Any = &*self.0;
+        let machine: &dyn Any = &*self.machine;
         machine.downcast_ref().expect("a node and its handles have the same type of state machine")
     }
 }
@@ -43,7 +51,8 @@ trait AnyMachine: Any + Send {
     fn load(&mut self, snapshot: &mut dyn Read) -> Result<(), Failure>;
     fn records(&mut self) -> Result<Vec<Record>, Failure>;
     fn sync(&mut self) -> Result<(), Failure>;
-    fn split_off(&mut self, new: GroupId, argument: &[u8]) -> Result<Erased, String>;
+    fn split_off(&mut self, new: GroupId, argument: &[u8]) -> Result<Box<dyn AnyMachine>, String>;
+    fn checksum(&self, command: &[u8]) -> Option<u32>;
 }
 
 impl<M: StateMachine> AnyMachine for M {
@@ -76,8 +85,12 @@ impl<M: StateMachine> AnyMachine for M {
         (M::Storage::DURABLE.ok_or(NOT_DURABLE)?.sync)(self)
     }
 
-    fn split_off(&mut self, new: GroupId, argument: &[u8]) -> Result<Erased, String> {
-        Ok(Erased(Box::new(self.split(new, argument)?)))
+    fn split_off(&mut self, new: GroupId, argument: &[u8]) -> Result<Box<dyn AnyMachine>, String> {
+        Ok(Box::new(self.split(new, argument)?))
+    }
+
+    fn checksum(&self, command: &[u8]) -> Option<u32> {
+        normalized_checksum::<M>(command)
     }
 }
 
@@ -109,26 +122,31 @@ fn apply<M: StateMachine>(machine: &mut M, command: Command<'_>) -> Result<Outco
 
 impl BatchMachine for Erased {
     fn apply_batch(&mut self, batch: Batch<'_>) -> Result<Applied, Failure> {
-        self.0.run_batch(batch)
+        self.machine.run_batch(batch)
     }
 
     fn save_snapshot(&self) -> Result<Snapshot, Failure> {
-        self.0.save()
+        let snapshot = self.machine.save()?;
+        Ok(if self.levels.record().committed.number >= DESCRIBED_SNAPSHOTS { snapshot.described() } else { snapshot })
     }
 
     fn load_snapshot(&mut self, snapshot: &mut dyn Read) -> Result<(), Failure> {
-        self.0.load(snapshot)
+        self.machine.load(snapshot)
     }
 
     fn stored_records(&mut self) -> Result<Vec<Record>, Failure> {
-        self.0.records()
+        self.machine.records()
     }
 
     fn make_durable(&mut self) -> Result<(), Failure> {
-        self.0.sync()
+        self.machine.sync()
     }
 
     fn split_state(&mut self, new: GroupId, argument: &[u8]) -> Result<Erased, String> {
-        self.0.split_off(new, argument)
+        Ok(Erased { machine: self.machine.split_off(new, argument)?, levels: self.levels.clone() })
+    }
+
+    fn normalized_checksum(&self, command: &[u8]) -> Option<u32> {
+        self.machine.checksum(command)
     }
 }

@@ -84,12 +84,13 @@ impl<M: StateMachine> Group<M> {
     /// effect, so that error is not retryable. A [`Session`](super::Session) makes timeouts retryable.
     pub async fn propose(&self, command: M::Command) -> ProposeResult<M> {
         let deadline = self.caller.deadline();
-        let command = encode_command::<M>(&command)?;
+        let encoded = encode_command::<M>(&command)?;
+        self.check_support(&command, deadline).await?;
         // While there is no leader, wait with a read. If that times out, the command has certainly had no effect.
         if self.caller.status().is_ok_and(|status| status.leader.is_none()) {
             Box::pin(self.caller.read_state(deadline, |_| ())).await?;
         }
-        decode_result::<M>(&self.caller.execute(deadline, timed(Condition::Always, &command)).await?)
+        decode_result::<M>(&self.caller.execute(deadline, timed(Condition::Always, &encoded)).await?)
     }
 
     /// Performs a linearizable read: the state contains every command that any member acknowledged before this call.

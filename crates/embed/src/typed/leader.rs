@@ -63,8 +63,10 @@ impl<M: StateMachine> Leader<M> {
         if !self.is_current(&caller.status()?) {
             return Err(CallError::Deposed { term: self.term }.into());
         }
-        let command = encode_command::<M>(&command)?;
-        decode_result::<M>(&caller.execute(caller.deadline(), timed(Condition::InTerm(self.term), &command)).await?)
+        let deadline = caller.deadline();
+        let encoded = encode_command::<M>(&command)?;
+        self.group.check_support(&command, deadline).await?;
+        decode_result::<M>(&caller.execute(deadline, timed(Condition::InTerm(self.term), &encoded)).await?)
     }
 
     /// Same as [`Group::read`].

@@ -14,6 +14,7 @@ use crate::node::lifecycle::Operation;
 use crate::typed::erased::Erased;
 use crate::typed::group::Group;
 use crate::typed::machine::StateMachine;
+use crate::upgrade_status::UpgradeStatus;
 
 /// One member of a cluster, with its replica of each group. A process usually runs one node.
 ///
@@ -105,6 +106,12 @@ impl<M: StateMachine> Node<M> {
     /// [`CallError::UnknownGroup`] if the node does not have the group.
     pub async fn remove_group(&self, id: GroupId) -> Result<(), CallError> {
         self.inner.run(id, Operation::Remove).await
+    }
+
+    /// Returns the cluster's feature level, the release of each member, and whether a rollback is possible.
+    #[must_use]
+    pub fn upgrade_status(&self) -> UpgradeStatus {
+        self.inner.upgrade_status()
     }
 
     /// Returns totals across all groups, and the busiest groups since the last call. This visits every group, so call

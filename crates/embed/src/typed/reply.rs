@@ -5,7 +5,7 @@ use kontiki_raft::Index;
 
 use crate::batch::Failure;
 use crate::call_error::{CallError, Cause};
-use crate::encoding::{self, ANY_DEPTH, COMMAND_DEPTH_MAX, MARKER, RoundTrip, Unverified, Versioned, whole};
+use crate::encoding::{self, ANY_DEPTH, COMMAND_DEPTH_MAX, MARKER, RoundTrip, Unverified, Versioned, shape, whole};
 use crate::typed::machine::StateMachine;
 
 /// The first bytes of an encoded result, and of the reason why a result could not be encoded.
@@ -67,6 +67,27 @@ pub fn decode_command<M: StateMachine>(bytes: &[u8]) -> Result<M::Command, Failu
     encoded.decode().map_err(|error| {
         format!("cannot decode the command ({error}): upgrade this member to the application that proposed it").into()
     })
+}
+
+/// The checksum by which a session recognizes an equal command from another version or with another order in its maps.
+/// `None` if the checksum of the bytes will do.
+pub fn normalized_checksum<M: StateMachine>(bytes: &[u8]) -> Option<u32> {
+    let command = decode_command::<M>(bytes).ok()?;
+    let converted = || {
+        let is_converted = Versioned::parse(bytes).version() != M::VERSION;
+        Some(crc32c::crc32c(&is_converted.then(|| encode_command::<M>(&command))?.ok()?))
+    };
+    shape::unordered_checksum(&command).or_else(converted)
+}
+
+/// The version of the application that has encoded a result.
+pub fn result_version(result: &[u8]) -> Option<u16> {
+    Some(u16::from_le_bytes(*result.strip_prefix(&RESULT)?.first_chunk()?))
+}
+
+/// The same result as one of `M`'s version, which must have the same types.
+pub fn with_own_version<M: StateMachine>(result: &[u8]) -> Bytes {
+    [&RESULT, &M::VERSION.to_le_bytes(), &result[RESULT.len() + size_of::<u16>()..]].concat().into()
 }
 
 /// This never fails: the command has been applied, so only its caller is affected.

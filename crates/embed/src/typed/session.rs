@@ -9,9 +9,14 @@ use crate::call_error::CallError;
 use crate::calls::sessions::check_serial;
 use crate::entry::{Condition, Request};
 use crate::sessions::{CANCELLED_RESULT, SessionId};
+use crate::state::State;
+use crate::typed::erased::Erased;
 use crate::typed::group::{Group, timed};
 use crate::typed::machine::StateMachine;
-use crate::typed::reply::{ProposeError, ProposeResult, Reply, decode_result, encode_command};
+use crate::typed::reply::{
+    ProposeError, ProposeResult, Reply, decode_result, encode_command, normalized_checksum, result_version,
+    with_own_version,
+};
 use crate::typed::retry::after_attempt;
 
 /// Executes commands one at a time, each at most once however often you retry it. Created by [`Group::open_session`].
@@ -54,7 +59,7 @@ impl<M: StateMachine> Session<M> {
     /// [`CallError::Unresolved`] after a timeout, which is retryable. [`CallError::AlreadyExecuted`] if an earlier attempt
     /// was executed and this command differs from it; `resolve` then returns the result of that attempt.
     pub async fn propose(&mut self, command: M::Command) -> ProposeResult<M> {
-        let command = encode_command::<M>(&command)?;
+        let command = Encoded::new(command)?;
         decode_result::<M>(&self.attempt(&command).await?)
     }
 
@@ -64,7 +69,7 @@ impl<M: StateMachine> Session<M> {
     /// # Errors
     /// The state machine's rejection, or a [`CallError`] that is not retryable.
     pub async fn execute(&mut self, command: M::Command) -> ProposeResult<M> {
-        let command = encode_command::<M>(&command)?;
+        let command = Encoded::new(command)?;
         loop {
             match self.attempt(&command).await {
                 Ok(result) => return decode_result::<M>(&result),
@@ -73,7 +78,7 @@ impl<M: StateMachine> Session<M> {
         }
     }
 
-    async fn attempt(&mut self, command: &[u8]) -> Result<Bytes, CallError> {
+    async fn attempt(&mut self, command: &Encoded<M>) -> Result<Bytes, CallError> {
         loop {
             // The flag is set before the first wait, so it also covers a cancelled call.
             let is_retry = std::mem::replace(&mut self.is_unresolved, true);
@@ -143,7 +148,7 @@ impl<M: StateMachine> Group<M> {
     /// # Errors
     /// Same as [`Session::propose`]. An error says nothing about the client's earlier attempts.
     pub async fn propose_once(&self, session: SessionId, serial: u64, command: M::Command) -> ProposeResult<M> {
-        decode_result::<M>(&self.send_once(session, serial, &encode_command::<M>(&command)?).await?)
+        decode_result::<M>(&self.send_once(session, serial, &Encoded::new(command)?).await?)
     }
 
     /// [`Session::resolve`] for a command that was sent with [`Group::propose_once`].
@@ -157,7 +162,7 @@ impl<M: StateMachine> Group<M> {
     ) -> Result<Option<Reply<M::Output>>, ProposeError<M::Error>> {
         check_serial(serial)?;
         let result = self.caller.repeat(Request::Resolve { session: session.0, serial }).await?;
-        if result == CANCELLED_RESULT { Ok(None) } else { decode_result::<M>(&result).map(Some) }
+        if result == CANCELLED_RESULT { Ok(None) } else { decode_result::<M>(&self.readable(result)).map(Some) }
     }
 
     /// Closes a session, if it exists.
@@ -168,8 +173,57 @@ impl<M: StateMachine> Group<M> {
         self.caller.close_session(session).await
     }
 
-    async fn send_once(&self, session: SessionId, serial: u64, command: &[u8]) -> Result<Bytes, CallError> {
+    async fn send_once(&self, session: SessionId, serial: u64, command: &Encoded<M>) -> Result<Bytes, CallError> {
         check_serial(serial)?;
-        self.caller.repeat(timed(Condition::Once { session: session.0, serial }, command)).await
+        let request = timed(Condition::Once { session: session.0, serial }, &command.bytes);
+        let result = match self.check_support(&command.value, self.caller.deadline()).await {
+            Ok(()) => self.caller.repeat(request).await,
+            Err(error) => Err(error),
+        };
+        let result = match result {
+            // During an upgrade, a member with another version may have executed the command.
+            Err(error @ (CallError::AlreadyExecuted { .. } | CallError::NotSupported { .. })) => {
+                Box::pin(self.original_result(session, serial, &command.bytes)).await?.ok_or(error)
+            }
+            result => result,
+        };
+        result.map(|result| self.readable(result))
+    }
+
+    /// The result that a session has kept for a serial number, unless that belongs to a different command.
+    async fn original_result(
+        &self,
+        session: SessionId,
+        serial: u64,
+        command: &[u8],
+    ) -> Result<Option<Bytes>, CallError> {
+        let last = move |state: &State<Erased>| state.last_in_session(session.0, serial);
+        let Some((checksum, result)) = self.caller.read_state(self.caller.deadline(), last).await? else {
+            return Ok(None);
+        };
+        // A checksum that another version has stored cannot be compared, so the serial number alone decides.
+        let is_other_version = result_version(&result).is_some_and(|version| version != M::VERSION);
+        let own = normalized_checksum::<M>(command).unwrap_or_else(|| crc32c::crc32c(command));
+        Ok((is_other_version || checksum == own).then_some(result))
+    }
+
+    /// Makes a result of another version readable, if that version has the same types of results.
+    fn readable(&self, result: Bytes) -> Bytes {
+        match result_version(&result) {
+            Some(version) if version != M::VERSION && self.reads_results_of(version) => with_own_version::<M>(&result),
+            _ => result,
+        }
+    }
+}
+
+/// A command with its bytes, which are the same in every attempt.
+struct Encoded<M: StateMachine> {
+    value: M::Command,
+    bytes: Vec<u8>,
+}
+
+impl<M: StateMachine> Encoded<M> {
+    fn new(value: M::Command) -> Result<Encoded<M>, CallError> {
+        Ok(Encoded { bytes: encode_command::<M>(&value)?, value })
     }
 }

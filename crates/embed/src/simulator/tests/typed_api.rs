@@ -334,3 +334,36 @@ fn the_typed_api_keeps_its_guarantees_in_memory() {
 fn the_typed_api_keeps_its_guarantees_on_disk() {
     Coverage::run("TYPED_SEEDS", 9, &[SITUATIONS, &["snapshot waits for a view"]].concat(), run::<DiskJournal>);
 }
+
+#[test]
+fn a_leader_with_a_wrong_clock_does_not_move_the_time() {
+    const YEAR_MS: u64 = 365 * 86_400_000;
+    // The clock is wrong from the start of a process, or jumps while its member leads.
+    let scripts =
+        [format!("0.1 crash n1\n0.2 clock n1 wall {YEAR_MS}\n0.3 start n1\n"), format!("5 clock n1 wall {YEAR_MS}\n")];
+    for (seed, script) in (0..).zip(scripts) {
+        let mut faults = Faults { duration: Duration::from_secs(10), ..Faults::calm(seed, 3) };
+        faults.script = script.parse().unwrap();
+        let transfer =
+            |second| ScriptLine { at: Duration::from_secs(second), action: Action::Transfer(Target::Member(1)) };
+        faults.script.lines.extend([3, 4].map(transfer));
+        faults.script.lines.sort_by_key(|line| line.at);
+        let simulation = journal::simulation::<MemoryJournal>()
+            .client(|mut client| async move {
+                while let Some(group) = client.next().await {
+                    _ = group.propose(Command::draw(&mut client)).await;
+                }
+                Ok(())
+            })
+            .check(|machines| {
+                let lines = &machines[0].journal().lines;
+                let elapsed = lines.last().unwrap().time.duration_since(lines[0].time);
+                assert!((5..600).contains(&elapsed.as_secs()), "the commands span {elapsed:?}");
+                Ok(())
+            });
+        let mut cluster = simulation.erased.start(faults).unwrap();
+        cluster.run_for(Duration::from_secs(9)).unwrap();
+        assert_eq!(cluster.leader(GROUP), Some(kontiki_raft::NodeId(1)));
+        run_through(&mut cluster).unwrap();
+    }
+}

@@ -1,0 +1,157 @@
+//! The node's part in its cluster's [feature level](kontiki_engine::level), which includes the formats of a typed application.
+//!
+//! The identity file holds the level. The file `formats` describes the releases of the application that have run on this
+//! directory, so that an incompatible change is found before the node applies anything, even without a cluster.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use kontiki_engine::level::{Application, LevelOptions, LevelPolicy, LevelRecord, Levels};
+use kontiki_world::{Clock, Disk};
+
+use crate::checked::{Problem, Reader, replace};
+use crate::error::{StartError, io};
+use crate::identity::Identity;
+
+pub const FORMATS_FILE: &str = "formats";
+
+/// The formats of a typed application.
+pub struct Described {
+    pub description: Bytes,
+    pub application: Arc<dyn Application>,
+    /// The version of the commands that a description stands for.
+    pub version_of: fn(&Bytes) -> Option<u16>,
+}
+
+/// What this node knows about the versions in its cluster.
+#[cfg_attr(not(feature = "serde"), allow(dead_code, reason = "only the typed API has formats"))]
+pub struct Versions {
+    pub levels: Levels,
+    /// The description of this application. Empty for the byte-level API.
+    pub own: Bytes,
+    pub history: History,
+    #[cfg(feature = "serde")]
+    pub restrictions: crate::restrictions::Cache,
+}
+
+/// The releases of the application that have run on a directory.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct History {
+    /// The format that this node may write until its cluster has agreed on one: that of its earliest release.
+    pub baseline: Bytes,
+    /// The last release with each version.
+    pub releases: Vec<Bytes>,
+}
+
+impl History {
+    fn read(disk: &dyn Disk, path: &Path) -> Result<History, Problem> {
+        let Some(mut reader) = Reader::open(disk, path)? else { return Ok(History::default()) };
+        let mut history = History { baseline: reader.next_block()?.unwrap_or_default(), releases: Vec::new() };
+        while let Some(release) = reader.next_block()? {
+            history.releases.push(release);
+        }
+        Ok(history)
+    }
+
+    fn write(&self, disk: &dyn Disk, path: &Path) -> io::Result<()> {
+        let mut blocks = [&self.baseline].into_iter().chain(&self.releases);
+        replace(disk, path, |writer| blocks.try_for_each(|block| writer.write_block(block))).map(drop)
+    }
+
+    fn with(&self, Described { description, application, version_of }: &Described) -> History {
+        let is_later = !self.baseline.is_empty() && application.covers(description, &self.baseline);
+        let baseline = if is_later { self.baseline.clone() } else { application.written(description) };
+        let others = self.releases.iter().filter(|release| version_of(release) != version_of(description));
+        History { baseline, releases: others.chain([description]).cloned().collect() }
+    }
+}
+
+/// Refuses an application that would misread the data in `dir`, or cannot read what its cluster has agreed on. Changes nothing.
+pub fn check(disk: &dyn Disk, dir: &Path, level: &LevelRecord, described: &Described) -> Result<History, StartError> {
+    let path = dir.join(FORMATS_FILE);
+    let history = History::read(disk, &path).map_err(|problem| match problem {
+        Problem::Io(source) => io("open", path.display())(source),
+        problem => StartError::Storage(format!(
+            "{} {problem}: this file describes the application's types. Make sure that this is the release that last \
+             ran on the directory, then delete the file and restart",
+            path.display()
+        )),
+    })?;
+    let Described { description, application, .. } = described;
+    let promised = &level.promised.application;
+    let is_too_old = !promised.is_empty() && !application.covers(description, promised);
+    let conflict = history.releases.iter().find_map(|release| application.conflict(description, release));
+    match conflict.or_else(|| is_too_old.then(|| application.explain(description, promised))) {
+        None => Ok(history),
+        Some(problem) => Err(StartError::Settings(format!(
+            "this release of the application cannot use the data in {}, which has not been changed: {problem}",
+            dir.display()
+        ))),
+    }
+}
+
+/// What [`Versions::open`] needs besides the directory.
+pub struct Opening {
+    pub policy: LevelPolicy,
+    pub described: Option<Described>,
+    /// The result of [`check`].
+    pub history: History,
+    pub clock: Arc<dyn Clock>,
+    pub boot: u64,
+    /// False if the directory is only inspected.
+    pub records_release: bool,
+}
+
+impl Versions {
+    pub fn open(
+        disk: &Arc<dyn Disk>,
+        dir: &Path,
+        identity: &Identity,
+        opening: Opening,
+    ) -> Result<Versions, StartError> {
+        let Opening { policy, described, history: former, clock, boot, records_release } = opening;
+        let history = described.as_ref().map_or_else(|| former.clone(), |described| former.with(described));
+        if records_release && history != former {
+            let path = dir.join(FORMATS_FILE);
+            history.write(&**disk, &path).map_err(io("write", path.display()))?;
+        }
+        // Nothing else changes the identity once the engine runs.
+        let (disk, path, mut saved) = (Arc::clone(disk), dir.join("identity"), identity.clone());
+        let save = move |level: &LevelRecord| {
+            saved.level = level.clone();
+            saved.write(&*disk, &path).map_err(io::Error::other)
+        };
+        let mut options = LevelOptions::new(policy, identity.level.clone(), Box::new(save), boot);
+        options.clock = Some(clock);
+        if let Some(Described { description, application, .. }) = described {
+            // Until a format is agreed on, a member that joins with an empty directory learns the baseline from here.
+            let is_agreed = !identity.level.committed.application.is_empty();
+            let is_implied = is_agreed || history.baseline == application.written(&description);
+            options.supported.application = match is_implied {
+                true => description,
+                false => [&description[..], &history.baseline].concat().into(),
+            };
+            options.application = Some(application);
+        }
+        let own = options.supported.application.clone();
+        Ok(Versions::new(Levels::new(identity.member, options), own, history))
+    }
+
+    fn new(levels: Levels, own: Bytes, history: History) -> Versions {
+        Versions {
+            levels,
+            own,
+            history,
+            #[cfg(feature = "serde")]
+            restrictions: Default::default(),
+        }
+    }
+
+    #[cfg(test)]
+    pub fn for_test() -> Versions {
+        let options = LevelOptions::new(LevelPolicy::default(), LevelRecord::default(), Box::new(|_| Ok(())), 0);
+        Versions::new(Levels::new(kontiki_raft::NodeId(1), options), Bytes::new(), History::default())
+    }
+}
