@@ -288,7 +288,7 @@ check_upgrades() {
     releases=$(.ci/releases)
     check_build
     for release in $releases; do RELEASE=$release clients/upgrade "$program" --only-build; done
-    passes env KONTIKI_TESTS=thorough RUST_TEST_THREADS=2 cargo test --locked --package kontiki --test kontiki -- --ignored guarantees::upgrade
+    passes env KONTIKI_TESTS=thorough RUST_TEST_THREADS=2 cargo test --locked --package kontiki --test kontiki -- --ignored guarantees::upgrade guarantees::levels
     # The first release has no sharded store, and the etcd store's way back to it is the same as to the second.
     for release in $(tail -n +2 <<<"$releases"); do
         RELEASE=$release clients/upgrade "$program"

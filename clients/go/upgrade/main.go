@@ -16,6 +16,8 @@ const patience = 2 * time.Minute
 type build struct {
 	name, path string
 	isRelease  bool
+	// holdsLevel keeps the feature level where the release can follow.
+	holdsLevel bool
 }
 
 func main() {
@@ -27,12 +29,13 @@ func main() {
 		flag.Usage()
 		os.Exit(2)
 	}
-	released, today := build{"old", *oldPath, true}, build{"new", *newPath, false}
+	released, today := build{name: "old", path: *oldPath, isRelease: true}, build{name: "new", path: *newPath}
+	holding := build{name: "new", path: *newPath, holdsLevel: true}
 	var passed bool
 	if *large {
-		passed = part("large store", released, today, largeStore)
+		passed = part("large store", released, holding, largeStore)
 	} else {
-		passed = part("there and back", released, today, thereAndBack)
+		passed = part("there and back", released, holding, thereAndBack)
 		passed = part("leaders stop", released, today, leadersStop) && passed
 		passed = part("snapshot files", released, today, snapshotFiles) && passed
 	}

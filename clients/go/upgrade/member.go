@@ -39,6 +39,9 @@ func freeURLs(count int) (urls []string) {
 func (m *member) spawn(b build, flags ...string) {
 	log := must(os.OpenFile(m.logFile, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600))
 	defer log.Close()
+	if b.holdsLevel {
+		flags = append(flags, "--hold-feature-level")
+	}
 	process := exec.Command(b.path, append([]string{
 		"server", "--name", m.name, "--data-dir", m.dataDir,
 		"--listen-client-urls", m.clientURL, "--advertise-client-urls", m.clientURL,

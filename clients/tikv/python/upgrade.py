@@ -60,12 +60,13 @@ class Cluster:
         _, said = await asyncio.wait_for(process.communicate(), PATIENCE)
         assert process.returncode != 0 and b"a later release" in said, said
 
-    async def start(self, store: int, program: str) -> None:
+    async def start(self, store: int, program: str, holds_level: bool = False) -> None:
         """Stops the store if it runs, and starts it with this program."""
         await self.stop(store)
         flags = [f"--data-dir={self.directory}/{store + 1}", f"--listen={self.addresses[store]}"]
         flags += [f"--peer-listen={self.peers[store]}", "--range-bytes=64KiB"]
         flags += [f"--join={self.addresses[0]}"] if store else []
+        flags += ["--hold-feature-level"] if holds_level else []
         log = f"--log-outputs={self.directory}/{store + 1}.log"
         self.processes[store] = await asyncio.create_subprocess_exec(program, "store", log, *flags)
 
@@ -151,7 +152,7 @@ async def upgrade(cluster: Cluster, old: str, new: str, can_downgrade: bool) -> 
     if can_downgrade:
         steps += [(0, old), (1, old), (2, old)]
     for step, (store, program) in enumerate(steps):
-        await cluster.start(store, program)
+        await cluster.start(store, program, holds_level=can_downgrade and program == new)
         await check_mixture(cluster, load, [old, new], step)
         leader = (await cluster.ranges(new, store) or {}).get("placement", {}).get("leader")
         name = "today's build" if program == new else "the release"

@@ -11,7 +11,7 @@ use rustix::process::Signal;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
-use crate::support::{Process, build_trouble, eventually, free_ports};
+use crate::support::{Process, build_trouble, eventually, free_ports, until};
 
 /// A key begins with one of these. The products with several groups keep them in different ones.
 pub const PREFIXES: [&str; 3] = ["a", "b", "c"];
@@ -76,6 +76,8 @@ pub struct Member {
     pub number: u64,
     /// The commit of the release that it runs, if it does not run today's build.
     pub release: Option<&'static str>,
+    /// True if today's build is told to hold the feature level.
+    pub holds_level: bool,
     /// Further words for its command.
     pub extra: Vec<String>,
     /// Has its data, its log, its certificates and the files of `trouble.c`.
@@ -140,6 +142,19 @@ impl Cluster {
         cluster.founded()
     }
 
+    /// Three members that hold the feature level from the start. All but the first have then released their hold.
+    pub fn with_held_level(driver: &'static dyn Driver) -> Cluster {
+        let mut cluster = Cluster::prepare(driver, 3);
+        // Any store may found a sharded cluster, and would then be alone for a moment.
+        cluster.members.iter_mut().for_each(|member| member.holds_level = true);
+        let mut cluster = cluster.founded();
+        for at in [1, 2] {
+            cluster.members[at].holds_level = false;
+            cluster.restart(at);
+        }
+        cluster
+    }
+
     /// Members whose connections pass through [`Cluster::links`].
     pub fn with_links(driver: &'static dyn Driver, size: usize) -> Cluster {
         let mut cluster = Cluster::prepare(driver, size);
@@ -167,6 +182,7 @@ impl Cluster {
                 tls: Tls::Off,
                 number: at as u64 + 1,
                 release: None,
+                holds_level: false,
                 extra: Vec::new(),
                 machine,
                 process: None,
@@ -201,6 +217,34 @@ impl Cluster {
     pub fn stop(&mut self, at: usize) {
         let status = self.members[at].process.take().unwrap().end(Signal::TERM);
         assert!(status.success(), "m{at} has ended with {status}");
+    }
+
+    /// Starts a member that must refuse to run. Returns its output.
+    pub fn refused_start(&mut self, at: usize) -> String {
+        let before = self.output(at).len();
+        self.start(at);
+        let status = self.members[at].process.take().unwrap().ended();
+        assert!(!status.success(), "m{at} has ended with {status}");
+        self.output(at).split_off(before)
+    }
+
+    /// What all processes of a member have logged.
+    pub fn output(&self, at: usize) -> String {
+        std::fs::read_to_string(self.members[at].path("output")).unwrap()
+    }
+
+    /// Ends a member's process, unless it has ended by itself.
+    pub fn forget(&mut self, at: usize) {
+        self.members[at].process = None;
+    }
+
+    pub fn has_raised_level(&self, at: usize) -> bool {
+        self.output(at).contains("the cluster has committed a new feature level")
+    }
+
+    #[track_caller]
+    pub fn until_level_is_committed(&self) {
+        until("all members have raised the level", || self.all().all(|at| self.has_raised_level(at)));
     }
 
     pub fn kill(&mut self, at: usize) {

@@ -66,6 +66,7 @@ fn command(cluster: &Cluster, at: usize, mode: &str) -> Command {
         "advertise": member.peer_address(),
         "peers": peers.into_iter().map(peer).collect::<Vec<_>>(),
         "tls": format!("{:?}", member.tls),
+        "holds_level": member.holds_level,
         "mode": if is_founder(&at) { mode } else { "join" },
     });
     let mut command = member.release("member").unwrap_or_else(|| Command::new(std::env::current_exe().unwrap()));

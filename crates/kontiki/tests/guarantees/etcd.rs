@@ -68,6 +68,7 @@ impl Driver for Etcd {
             format!("--initial-advertise-peer-urls={}", peer_url(member)),
             format!("--initial-cluster={}", all.join(",")),
         ]);
+        command.args(member.holds_level.then_some("--hold-feature-level"));
         command
     }
 

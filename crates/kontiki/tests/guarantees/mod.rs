@@ -6,6 +6,7 @@ mod cluster;
 mod embed;
 mod etcd;
 mod health;
+mod levels;
 mod program;
 mod rows;
 mod sharded;
@@ -87,5 +88,40 @@ mod upgrade {
         for release in releases_since("0.1.1") {
             upgrade(&Embed, release.commit);
         }
+    }
+}
+
+/// The same for the last release without feature levels.
+mod upgrade_and_rollback {
+    use super::etcd::{ETCD, TENANT};
+    use super::{embed::Embed, rows::rollback, sharded::Sharded};
+    use crate::released::releases_since;
+
+    fn release() -> &'static str {
+        releases_since("0.1.3").into_iter().next().unwrap().commit
+    }
+
+    #[test]
+    #[ignore = "needs the builds of clients/upgrade"]
+    fn etcd_rollback() {
+        rollback(&ETCD, release());
+    }
+
+    #[test]
+    #[ignore = "needs the builds of clients/upgrade"]
+    fn tenant_rollback() {
+        rollback(&TENANT, release());
+    }
+
+    #[test]
+    #[ignore = "needs the builds of clients/upgrade"]
+    fn sharded_rollback() {
+        rollback(&Sharded, release());
+    }
+
+    #[test]
+    #[ignore = "needs the builds of clients/upgrade"]
+    fn embed_rollback() {
+        rollback(&Embed, release());
     }
 }

@@ -63,6 +63,9 @@ fn with_later_settings(mut builder: Builder<Map>, settings: &Value) -> Builder<M
         "Required" => builder.tls(tls),
         _ => builder,
     };
+    if settings["holds_level"] == true {
+        builder = builder.hold_feature_level();
+    }
     match text("mode") {
         "join" => builder.join(),
         "force" => builder.force_new_cluster(),

@@ -1,9 +1,10 @@
 //! A function for each guarantee.
 
+use std::collections::BTreeMap;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::thread::{JoinHandle, sleep, spawn};
 use std::time::{Duration, Instant};
 
@@ -34,6 +35,9 @@ impl Load {
 
     /// The same with so many attempts for each write.
     fn trying(cluster: &Cluster, spared: usize, attempts: usize) -> Load {
+        // Each load has its own keys, so that a later one cannot hide a lost write.
+        static LOADS: AtomicUsize = AtomicUsize::new(0);
+        let number = LOADS.fetch_add(1, Relaxed);
         let has_ended = Arc::new(AtomicBool::new(false));
         let writer = |at: usize, prefix: &str| {
             let (mut client, has_ended, name) = (cluster.client(at), Arc::clone(&has_ended), format!("{prefix}-{at}"));
@@ -41,7 +45,7 @@ impl Load {
                 let limit = effort::time_limit(NO_WAIT);
                 let mut keys = Vec::new();
                 while keys.is_empty() || !has_ended.load(Relaxed) {
-                    let key = format!("{name}-{spared}-{}", keys.len());
+                    let key = format!("{name}-{number}-{}", keys.len());
                     let first = client.put(&key, &key, limit);
                     let last = (1..attempts).fold(first, |result, _| result.or_else(|_| client.put(&key, &key, limit)));
                     last.map_err(|error| format!("{key}: {error}"))?;
@@ -100,25 +104,73 @@ pub fn orderly_stop(product: Product) {
     }
 }
 
+/// Restarts the members one at a time with a release, or with today's build. Returns the keys that were written meanwhile.
+///
 /// A release may lose requests when it stops as a leader, so here clients repeat them. They must never wait long.
-pub fn upgrade(product: Product, release: &'static str) {
-    let mut cluster = Cluster::of_release(product, release);
-    cluster.write(0, "kept");
+fn roll_out(cluster: &mut Cluster, release: Option<&'static str>, holds_level: bool) -> Vec<String> {
     let mut keys = Vec::new();
     for at in cluster.all() {
-        let load = Load::trying(&cluster, at, 3);
+        let load = Load::trying(cluster, at, 3);
         cluster.stop(at);
-        cluster.members[at].release = None;
+        cluster.members[at].release = release;
+        cluster.members[at].holds_level = holds_level;
         cluster.start(at);
         cluster.until_serves(at);
-        keys.extend(load.end(&cluster));
+        keys.extend(load.end(cluster));
         // The versions must work together whichever is missing, so each leads the other.
-        assert_counts(&mut cluster, at, "kept");
+        assert_counts(cluster, at, "kept");
     }
+    keys
+}
+
+fn assert_survive_a_crash(cluster: &mut Cluster, keys: &[String]) {
     cluster.all().for_each(|at| cluster.kill(at));
     cluster.all().for_each(|at| cluster.start(at));
     let mut client = cluster.client(2);
     keys.iter().for_each(|key| assert_eq!(eventually(|| client.get(key)).as_ref(), Some(key)));
+}
+
+pub fn upgrade(product: Product, release: &'static str) {
+    let mut cluster = Cluster::of_release(product, release);
+    cluster.write(0, "kept");
+    let keys = roll_out(&mut cluster, None, false);
+    assert_survive_a_crash(&mut cluster, &keys);
+}
+
+/// The names and contents of all files below a directory, except the lock with the ID of the last process.
+fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let paths = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
+    let read = |path: PathBuf| match path.is_dir() {
+        true => contents(&path),
+        false => BTreeMap::from([(path.clone(), std::fs::read(path).unwrap())]),
+    };
+    paths.filter(|path| !path.ends_with("LOCK")).flat_map(read).collect()
+}
+
+/// An upgrade from a release without feature levels can be rolled back for as long as the level is held.
+pub fn rollback(product: Product, release: &'static str) {
+    let mut cluster = Cluster::of_release(product, release);
+    cluster.write(0, "kept");
+    let mut keys = roll_out(&mut cluster, None, true);
+    keys.extend(roll_out(&mut cluster, Some(release), false));
+    keys.extend(roll_out(&mut cluster, None, true));
+    assert!(cluster.all().all(|at| !cluster.has_raised_level(at)));
+    keys.extend(roll_out(&mut cluster, None, false));
+    cluster.until_level_is_committed();
+
+    let load = Load::beside(&cluster, 0);
+    cluster.stop(0);
+    let data = PathBuf::from(cluster.members[0].path("data"));
+    let before = contents(&data);
+    cluster.members[0].release = Some(release);
+    println!("the release refuses: {}", cluster.refused_start(0));
+    assert!(contents(&data) == before, "the release has changed the data directory");
+    cluster.members[0].release = None;
+    cluster.start(0);
+    cluster.until_serves(0);
+    keys.extend(load.end(&cluster));
+    assert_counts(&mut cluster, 0, "kept");
+    assert_survive_a_crash(&mut cluster, &keys);
 }
 
 pub fn lost_disk(product: Product) {

@@ -46,6 +46,7 @@ impl Driver for Sharded {
         ]);
         command.args(member.release.is_none().then_some("--memory-bytes=2MiB"));
         command.args(joins.then_some(join));
+        command.args(member.holds_level.then_some("--hold-feature-level"));
         command.args((member.tls == Tls::Optional).then_some("--allow-plaintext"));
         command
     }

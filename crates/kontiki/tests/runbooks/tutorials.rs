@@ -41,7 +41,8 @@ const VARYING_PHRASES: &[&str] = &[
     "data * at revision",
     " (* bytes)",
     "It added *:",
-    "3.7.1 * http",
+    "follower Kontiki * http",
+    "Release: * Feature level",
     // Times, durations, and file names that contain a time.
     "committed at or before *: ",
     "ranges as of *. ",
@@ -266,9 +267,9 @@ fn each_block_of_commands_is_paired_with_the_output_after_it() {
 
 #[test]
 fn normalizing_hides_only_what_varies() {
-    let members = "* m2  02943212f5e2cf73  leader       3.7.1  21 kB  applied 8  http://b\n  \
+    let members = "* m2  02943212f5e2cf73  leader       Kontiki 0.1.4  21 kB  applied 8  http://b\n  \
                    m1  bdae9bbc11dd390d  unreachable  http://a\n";
-    assert_eq!(normalize(members), ["m1 ID unreachable http://a", "m2 ID follower 3.7.1 * http://b"]);
+    assert_eq!(normalize(members), ["m1 ID unreachable http://a", "m2 ID follower Kontiki * http://b"]);
 
     let table = "+---+\n| RANGE | STATE |\n+---+\n|   104 |    ok |\n+---+\n";
     assert_eq!(normalize(table), ["RANGE | STATE", "* | ok"]);
