@@ -5,7 +5,7 @@ use std::path::Path;
 
 use kontiki_embed::typed::*;
 
-use crate::support::{GROUP, quick, soon, until};
+use crate::support::{GROUP, quick, soon};
 
 /// Its snapshots do not contain the last change. Each member rejects its own number.
 struct Forgetful {
@@ -60,7 +60,14 @@ async fn a_restart_is_no_divergence_but_a_rejection_by_one_member_is() {
     let group = first.group(GROUP);
     soon(group.retry(|| group.transfer(NodeId(1)))).await.unwrap();
     soon(group.leadership()).await.unwrap();
-    let disputed = group.propose(2).await.unwrap().index;
-    until("the divergence is reported", || first.metrics().diverged == 1).await;
-    assert_eq!(group.report().await.unwrap().divergence.unwrap().index, disputed);
+    // A change of the leader can skip a comparison, so the command is repeated.
+    let mut disputed = Vec::new();
+    soon(async {
+        while first.metrics().diverged == 0 {
+            disputed.extend(group.propose(2).await.map(|reply| reply.index));
+            tokio::time::sleep(quick().election_timeout).await;
+        }
+    })
+    .await;
+    assert!(group.report().await.unwrap().divergence.unwrap().index >= disputed[0]);
 }
