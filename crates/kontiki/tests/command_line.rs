@@ -239,8 +239,8 @@ async fn a_damaged_or_newer_identity_is_told_with_its_path() {
     let whole = std::fs::read_to_string(&path).unwrap();
     for (wrong, expected) in [
         (whole.replacen("token test", "token best", 1), "the identity file is corrupt"),
-        (whole.replacen("identity 2", "identity 9", 1), "format 9, from a newer version"),
-        (whole.replacen("identity 2", "identity 1", 1), "format 1, from an older version"),
+        (whole.replacen("identity 3", "identity 9", 1), "format 9, from a newer version"),
+        (whole.replacen("identity 3", "identity 1", 1), "format 1, from an older version"),
         (String::new(), "not a Kontiki identity file"),
     ] {
         std::fs::write(&path, wrong).unwrap();
