@@ -346,7 +346,7 @@ fn a_leader_with_a_wrong_clock_does_not_move_the_time() {
         faults.script = script.parse().unwrap();
         let transfer =
             |second| ScriptLine { at: Duration::from_secs(second), action: Action::Transfer(Target::Member(1)) };
-        faults.script.lines.extend([3, 4].map(transfer));
+        faults.script.lines.extend((3..9).map(transfer));
         faults.script.lines.sort_by_key(|line| line.at);
         let simulation = journal::simulation::<MemoryJournal>()
             .client(|mut client| async move {
@@ -362,8 +362,15 @@ fn a_leader_with_a_wrong_clock_does_not_move_the_time() {
                 Ok(())
             });
         let mut cluster = simulation.erased.start(faults).unwrap();
-        cluster.run_for(Duration::from_secs(9)).unwrap();
-        assert_eq!(cluster.leader(GROUP), Some(kontiki_raft::NodeId(1)));
+        cluster.run_for(Duration::from_secs(5)).unwrap();
+        let mut time_as_leader = Duration::ZERO;
+        while cluster.now() < cluster.plan().duration {
+            cluster.run_for(PAUSE_MAX).unwrap();
+            if cluster.leader(GROUP) == Some(kontiki_raft::NodeId(1)) {
+                time_as_leader += PAUSE_MAX;
+            }
+        }
+        assert!(time_as_leader >= Duration::from_millis(500), "the wrong clock has led for only {time_as_leader:?}");
         run_through(&mut cluster).unwrap();
     }
 }
