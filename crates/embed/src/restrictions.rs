@@ -50,7 +50,7 @@ impl Restrictions {
         let own = Description::decode(own).expect("this process has encoded it");
         let agreed = if is_agreed { &committed.application } else { baseline };
         let mut readers = Vec::from_iter(Description::decode(agreed).filter(|agreed| agreed.version <= own.version));
-        // An agreed format binds the members for good. Without one for this version, only their answers are known.
+        // An agreed format binds the members permanently. Without one for this version, only their answers count.
         if !is_agreed || readers.is_empty() {
             readers.extend(members.iter().filter_map(description_of));
         }

@@ -233,7 +233,7 @@ impl Cluster {
         std::fs::read_to_string(self.members[at].path("output")).unwrap()
     }
 
-    /// Ends a member's process, unless it has ended by itself.
+    /// Ends a member's process, unless it has already exited.
     pub fn forget(&mut self, at: usize) {
         self.members[at].process = None;
     }

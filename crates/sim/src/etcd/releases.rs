@@ -226,7 +226,7 @@ impl Releases {
 
     /// The final check: without faults and holds, the level has risen as far as it can.
     pub fn check(&mut self, at: Duration, live: &[NodeId], members: &Configuration) -> Result<(), Violation> {
-        // A member that is down for good blocks the rise until it is removed.
+        // A permanently lost member blocks the rise until it is removed.
         if members.members().iter().any(|id| !live.contains(id)) {
             return Ok(());
         }
