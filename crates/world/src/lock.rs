@@ -52,3 +52,15 @@ impl DirectoryLock {
         &self.path
     }
 }
+
+/// Closing the file is not enough. A child process that another thread is starting has a copy of the descriptor until it
+/// executes its program, and would keep the directory locked for that long.
+#[cfg(unix)]
+impl Drop for DirectoryLock {
+    fn drop(&mut self) {
+        if let Some(file) = &self.file {
+            // If this fails, the lock ends with the last descriptor.
+            _ = rustix::fs::flock(file, rustix::fs::FlockOperation::Unlock);
+        }
+    }
+}

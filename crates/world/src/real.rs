@@ -378,6 +378,15 @@ mod tests {
     }
 
     #[test]
+    fn a_descriptor_that_a_child_process_has_inherited_does_not_keep_the_lock() {
+        let temporary = tempfile::tempdir().unwrap();
+        let lock = DirectoryLock::acquire(temporary.path()).unwrap();
+        let _inherited = lock.file().unwrap().try_clone().unwrap();
+        drop(lock);
+        DirectoryLock::acquire(temporary.path()).unwrap();
+    }
+
+    #[test]
     fn looking_keeps_writers_out_and_leaves_nothing_behind() {
         let temporary = tempfile::tempdir().unwrap();
         assert!(DirectoryLock::observe(temporary.path()).unwrap().is_none());
