@@ -17,7 +17,7 @@ use kontiki_shards::health::Checkup;
 
 /// The path of the call.
 pub(crate) const PATH: &str = "/kontiki.Shards/Call";
-/// The header with the highest feature level that the caller supports.
+/// The header in which a store that joins states the highest feature level that it supports.
 pub(crate) static FEATURE_LEVEL: http::HeaderName = http::HeaderName::from_static("kontiki-feature-level");
 const VERSION: u8 = 1;
 /// The first byte of an inquiry. It is far from the versions to come.

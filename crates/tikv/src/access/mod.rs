@@ -32,7 +32,7 @@ pub(crate) struct Caller {
     name: Option<Arc<str>>,
     /// The name in [`FORWARDED_FOR`]. It counts only if the sender may do everything anyway, so it can only take rights away.
     forwarded_for: Option<Arc<str>>,
-    /// The highest feature level that the caller supports. 0 for other clients, and for releases without levels.
+    /// The highest feature level that a joining store supports. 0 in other calls, and for releases without levels.
     pub(crate) supported_level: u32,
 }
 

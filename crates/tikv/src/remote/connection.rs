@@ -84,13 +84,16 @@ impl Connection {
         sender.send_request(request, false).map_err(|error| error.to_string())
     }
 
-    /// Sends a finished frame, and waits for the response. The inner result is the one of the store.
-    pub(super) async fn call(mut self, frame: Bytes) -> Result<Result<Response, Error>, Lost> {
+    /// Sends a finished frame, and waits for the response. The inner result is the one of the store. A store that joins
+    /// states the feature `level` that it supports.
+    pub(super) async fn call(mut self, frame: Bytes, level: Option<u32>) -> Result<Result<Response, Error>, Lost> {
         let mut request = http::Request::new(());
         (*request.method_mut(), *request.uri_mut()) = (http::Method::POST, self.uri);
         request.headers_mut().insert(header::CONTENT_TYPE, CONTENT_TYPE);
         request.headers_mut().insert(header::TE, HeaderValue::from_static("trailers"));
-        request.headers_mut().insert(&envelope::FEATURE_LEVEL, kontiki_shards::SUPPORTED_LEVEL.into());
+        if let Some(level) = level {
+            request.headers_mut().insert(&envelope::FEATURE_LEVEL, level.into());
+        }
         let (response, mut body) =
             self.sender.send_request(request, false).map_err(|error| Lost::Before(error.to_string()))?;
         // If this fails, the stream has ended, and the response has the reason.

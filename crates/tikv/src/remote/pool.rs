@@ -60,7 +60,8 @@ impl Pool {
             Request::Range(_, Operation::WriteWhenFree(_, millis)) => CALL_TIMEOUT + Duration::from_millis(*millis),
             _ => CALL_TIMEOUT,
         };
-        self.send(address, frame, limit).await
+        let joins = matches!(request, Request::Steer(kontiki_shards::Steer::Join { .. }));
+        self.send_with_level(address, frame, limit, joins.then_some(kontiki_shards::SUPPORTED_LEVEL)).await
     }
 
     /// Sends an extended request once.
@@ -80,8 +81,18 @@ impl Pool {
         frame: Bytes,
         limit: Duration,
     ) -> Result<Result<Response, Error>, Lost> {
+        self.send_with_level(address, frame, limit, None).await
+    }
+
+    async fn send_with_level(
+        &self,
+        address: &Address,
+        frame: Bytes,
+        limit: Duration,
+        level: Option<u32>,
+    ) -> Result<Result<Response, Error>, Lost> {
         let result = match self.connection(address).await {
-            Ok(connection) => timeout(limit, connection.call(frame))
+            Ok(connection) => timeout(limit, connection.call(frame, level))
                 .await
                 .unwrap_or_else(|_| Err(Lost::Perhaps(format!("timed out after {limit:?}")))),
             Err(reason) => Err(Lost::Before(reason)),
