@@ -16,15 +16,29 @@ pub fn releases_supporting(level: u32) -> String {
     }
 }
 
-/// The highest level that a release such as `0.1.3` supports, as far as this release knows. `None` if that is not a version.
-#[must_use]
-pub fn level_of_release(release: &str) -> Option<u32> {
-    let numbers = |release: &str| -> Option<[u32; 3]> {
-        let numbers: Option<Vec<u32>> = release.split('.').map(|number| number.parse().ok()).collect();
-        numbers?.try_into().ok()
-    };
-    let release = numbers(release)?;
-    Some(FIRST_RELEASES.iter().filter(|first| numbers(first) <= Some(release)).count() as u32)
+/// The version of a Kontiki release, such as `0.1.3`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Release(pub [u32; 3]);
+
+impl Release {
+    /// `None` if the text is not three numbers with dots between them.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Release> {
+        let numbers: Option<Vec<u32>> = text.split('.').map(|number| number.parse().ok()).collect();
+        numbers?.try_into().ok().map(Release)
+    }
+
+    /// The release that is running.
+    #[must_use]
+    pub fn current() -> Release {
+        Release::parse(env!("CARGO_PKG_VERSION")).expect("the workspace's version has three numbers")
+    }
+
+    /// The highest level that the release supports, as far as the current release knows.
+    #[must_use]
+    pub fn level(self) -> u32 {
+        FIRST_RELEASES.iter().filter(|first| Release::parse(first) <= Some(self)).count() as u32
+    }
 }
 
 #[cfg(test)]
@@ -33,7 +47,8 @@ mod tests {
 
     #[test]
     fn this_release_supports_the_newest_level_and_earlier_ones_do_not() {
-        assert_eq!(level_of_release(env!("CARGO_PKG_VERSION")), Some(SUPPORTED_LEVEL));
-        assert_eq!(["0.1.3", "0.1.10", "0.1", "0.1.x"].map(level_of_release), [Some(0), Some(1), None, None]);
+        assert_eq!(Release::current().level(), SUPPORTED_LEVEL);
+        let levels = ["0.1.3", "0.1.10", "0.1", "0.1.x"].map(|text| Release::parse(text).map(Release::level));
+        assert_eq!(levels, [Some(0), Some(1), None, None]);
     }
 }

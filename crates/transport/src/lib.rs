@@ -137,7 +137,7 @@ pub use connect::{Dialer, Exchange};
 pub use error::FrameError;
 pub use frame::{Class, Frame, Held, REFUSED_HEAD_BYTES};
 pub use keepalive::{Keepalive, KeepaliveStep};
-pub use level::{SUPPORTED_LEVEL, level_of_release, releases_supporting};
+pub use level::{Release, SUPPORTED_LEVEL, releases_supporting};
 #[cfg(unix)]
 pub use listener::Listener;
 #[cfg(unix)]

@@ -9,11 +9,14 @@ use kontiki_cli::Failure;
 use kontiki_cli::output::json::Json;
 use kontiki_etcd_client::Context;
 use kontiki_health::level::LevelReport;
-use kontiki_transport::level_of_release;
+use kontiki_transport::Release;
 use prost::Message;
 
 use super::show::{self, Show, Text};
 use crate::health::peers;
+
+/// Earlier releases are at level 0 too, but lack features that need no level.
+const OLDEST_CHECKED: Release = Release([0, 1, 3]);
 
 /// Commands about going back to an earlier version.
 #[derive(Subcommand, Debug)]
@@ -51,16 +54,15 @@ pub async fn run(context: &Context, command: DowngradeCommand) -> Result<(), Fai
         DowngradeCommand::Cancel => ("cancel", DowngradeAction::Cancel, String::new()),
     };
     // No version of etcd that has this command begins with 0.
-    if let Some(target_level) = level_of_release(&version).filter(|_| version.starts_with("0.")) {
-        let numbers = |release: &str| release.split('.').map(str::parse).collect::<Result<Vec<u32>, _>>().ok();
-        if numbers(&version) >= numbers(env!("CARGO_PKG_VERSION")) {
+    if let Some(target) = Release::parse(&version).filter(|_| version.starts_with("0.")) {
+        if target >= Release::current() {
             return Err(Failure::error(format!(
                 "Kontiki {version} is not older than this release, {}",
                 env!("CARGO_PKG_VERSION")
             )));
         }
         let report = level_report(context).await?;
-        let advice = check_rollback(report.as_ref(), &version, target_level)?;
+        let advice = check_rollback(report.as_ref(), &version, target)?;
         let answer = DowngradeResponse { header: None, version };
         printer.print(&Answered { action, answer, is_kontiki: true })?;
         eprintln!("{advice}");
@@ -88,22 +90,22 @@ async fn level_report(context: &Context) -> Result<Option<LevelReport>, Failure>
     Ok(context.read(ask).await?.level)
 }
 
-/// Returns advice for a rollback to a release that supports `target_level`, unless that is impossible.
-fn check_rollback(report: Option<&LevelReport>, release: &str, target_level: u32) -> Result<String, Failure> {
+/// Returns advice for a rollback to `target`, which the user has written as `release`, unless that is impossible.
+fn check_rollback(report: Option<&LevelReport>, release: &str, target: Release) -> Result<String, Failure> {
     let Some(report) = report else {
         return Err(Failure::error(format!(
             "cannot check a rollback to Kontiki {release}, because the endpoint reports no feature level: connect \
              to a member that runs 0.1.4 or later, without selecting a tenant"
         )));
     };
-    if report.required_level > target_level {
+    if report.required_level > target.level() {
         return Err(Failure::error(format!(
             "cannot roll back to Kontiki {release}, because the cluster is at feature level {} and needs {}. To return \
              to {release}, restore a backup into a new cluster",
             report.required_level, report.runs_on
         )));
     }
-    if ["0.1.0", "0.1.1", "0.1.2"].contains(&release) {
+    if target < OLDEST_CHECKED {
         return Err(Failure::error(format!(
             "cannot check a rollback to Kontiki {release}, because releases before 0.1.3 cannot read the data of some \
              features that need no feature level: see the limitations in docs/etcd/upgrade.md"
@@ -111,7 +113,7 @@ fn check_rollback(report: Option<&LevelReport>, release: &str, target_level: u32
     }
     let mut advice =
         "Restart the members one at a time with the older binary, and without the flags that it lacks.".to_owned();
-    if report.supported_level > target_level && !report.is_held() {
+    if report.supported_level > target.level() && !report.is_held() {
         advice += " The level is not held, and will rise once all members support a higher one.";
     }
     Ok(advice)

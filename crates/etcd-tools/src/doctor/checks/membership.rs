@@ -39,6 +39,7 @@ fn describe(case: &Case<'_>, found: &mut Found) {
     if case.report.has_problems() {
         found.examined.push(case.report.verdict.to_string());
     }
+    found.examined.extend(report.level.as_ref().filter(|level| level.is_held()).map(|level| level.summary()));
     found.examined.push(format!(
         "Cluster {:x} has {}. {state}.",
         report.cluster_id,
