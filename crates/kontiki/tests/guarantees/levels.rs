@@ -68,6 +68,29 @@ fn the_sharded_store_shows_its_level_and_refuses_features_above_it() {
     cluster.tool("ranges", &["keyspace", "delete", "shop"]).unwrap();
 }
 
+/// The member cannot join at this level, and must still get the list of members, by which it detects the split brain.
+#[test]
+#[ignore = "needs the builds of clients/upgrade"]
+fn an_old_member_that_is_forced_to_continue_alone_detects_an_upgraded_cluster() {
+    let release = crate::released::releases_since("0.1.3")[0].commit;
+    let mut cluster = Cluster::of_release(&ETCD, release);
+    cluster.stop(0);
+    let (data, copy) = (cluster.members[0].path("data"), cluster.members[0].path("copy"));
+    assert!(std::process::Command::new("cp").args(["-a", &data, &copy]).status().unwrap().success());
+    cluster.members.iter_mut().for_each(|member| member.release = None);
+    cluster.start(0);
+    cluster.restart(1);
+    cluster.restart(2);
+    cluster.until_level_is_committed();
+
+    cluster.lose_disk(0);
+    std::fs::rename(copy, data).unwrap();
+    cluster.members[0].release = Some(release);
+    let before = cluster.output(0).len();
+    cluster.driver.recover(&mut cluster);
+    crate::support::until("it detects the split brain", || cluster.output(0)[before..].contains("split brain"));
+}
+
 /// These stores never promise the level that the survivor commits, and must still learn that they have been removed.
 #[test]
 #[ignore = "needs the builds of clients/upgrade"]
