@@ -25,6 +25,17 @@ pub fn version_of(description: &Bytes) -> Option<u16> {
     Description::decode(description).map(|description| description.version)
 }
 
+/// The format that a member may write until its cluster has agreed on one.
+pub fn baseline_of(announced: &Bytes) -> Option<Bytes> {
+    let baseline = Description::decode_baseline(announced).or_else(|| Description::decode(announced))?;
+    Some(Typed.written(&baseline.encode()))
+}
+
+/// Names a variant of the commands that has another name in an earlier release.
+pub fn renamed(description: &Bytes, earlier: &Bytes) -> Option<String> {
+    Description::decode(description)?.read_by(&Description::decode(earlier)?)?.renamed
+}
+
 /// Whether a release writes something that the `agreed` format lacks.
 pub fn is_ahead(description: &Bytes, agreed: &Bytes) -> bool {
     !description.is_empty() && !agreed.is_empty() && !Typed.covers(agreed, &Typed.written(description))
@@ -41,7 +52,7 @@ impl Description {
         description.commands.contains_key(&description.version).then_some(description)
     }
 
-    /// The format of a member's earliest release, which follows its description while no format is agreed on.
+    /// The earliest format that a member knows, which follows its description while no format is agreed on.
     pub fn decode_baseline(bytes: &[u8]) -> Option<Description> {
         Description::decode(postcard::take_from_bytes::<Description>(bytes).ok()?.1)
     }
@@ -76,7 +87,7 @@ impl Description {
         }
         let lacking = match written.read_by(self) {
             None => format!("commands of version {}", written.version),
-            Some(Comparison { conflict: None, missing }) if !missing.is_empty() => format!("`{}`", missing[0]),
+            Some(Comparison { conflict: None, missing, .. }) if !missing.is_empty() => format!("`{}`", missing[0]),
             Some(_) => return self.conflict(written),
         };
         Some(format!(

@@ -20,7 +20,9 @@ pub struct Restrictions {
     variants: Vec<MissingVariant>,
     /// False while the cluster has agreed on no format, so that the members' first answers can add restrictions.
     is_agreed: bool,
-    /// The members whose answer has been considered, or cannot be expected.
+    /// True if a member is connected, and has had too little time to answer.
+    awaits_answer: bool,
+    /// The members that have answered, or that run a release without levels.
     considered: Vec<NodeId>,
 }
 
@@ -41,34 +43,36 @@ fn baseline_of(member: &MemberLevel) -> Option<Description> {
 }
 
 impl Restrictions {
-    fn of(levels: &Levels, own: &Bytes, baseline: &Bytes) -> Restrictions {
+    fn of(levels: &Levels, own: &Bytes) -> Restrictions {
         let LevelStatus { committed, members, .. } = levels.status();
         let is_agreed = !committed.application.is_empty();
         if committed.application == own {
             return Restrictions { is_agreed, ..Restrictions::default() };
         }
         let own = Description::decode(own).expect("this process has encoded it");
-        let agreed = if is_agreed { &committed.application } else { baseline };
-        let mut readers = Vec::from_iter(Description::decode(agreed).filter(|agreed| agreed.version <= own.version));
+        let agreed = Description::decode(&committed.application);
+        let mut readers = Vec::from_iter(agreed.filter(|agreed| agreed.version <= own.version));
         // An agreed format binds the members permanently. Without one for this version, only their answers count.
-        if !is_agreed || readers.is_empty() {
+        if readers.is_empty() {
             readers.extend(members.iter().filter_map(description_of));
         }
         if !is_agreed {
             readers.extend(members.iter().filter_map(baseline_of).filter(|baseline| baseline.version <= own.version));
         }
-        let is_considered = |member: &&MemberLevel| member.support != Support::Unknown || !member.is_reachable;
-        let considered = members.iter().filter(is_considered).map(|member| member.id).collect();
-        let mut restrictions = Restrictions { is_agreed, considered, ..Restrictions::default() };
+        let awaits_answer = members.iter().any(|member| member.is_reachable && member.support == Support::Unknown);
+        let considered = members.iter().filter(|member| member.support != Support::Unknown).map(|member| member.id);
+        let mut restrictions =
+            Restrictions { is_agreed, awaits_answer, considered: considered.collect(), ..Restrictions::default() };
         for reader in &readers {
             restrictions.add(&own, reader);
         }
         restrictions
     }
 
-    /// False if an answer of the group's leader may still add restrictions.
+    /// False while an answer may still add restrictions. A member that is down does not delay a proposal: the group's leader
+    /// announces the earliest format that it has ever learned.
     pub fn are_known(&self, leader: Option<NodeId>) -> bool {
-        self.is_agreed || leader.is_some_and(|leader| self.considered.contains(&leader))
+        self.is_agreed || (!self.awaits_answer && leader.is_some_and(|leader| self.considered.contains(&leader)))
     }
 
     pub fn add(&mut self, own: &Description, reader: &Description) {
@@ -93,13 +97,13 @@ impl Restrictions {
 }
 
 impl Cache {
-    /// The restrictions for a node with the description `own`, which may write `baseline` until a format is agreed on.
-    pub fn get(&self, levels: &Levels, own: &Bytes, baseline: &Bytes) -> Arc<Restrictions> {
+    /// The restrictions for a node with the description `own`.
+    pub fn get(&self, levels: &Levels, own: &Bytes) -> Arc<Restrictions> {
         let generation = levels.generation();
         let mut cached = self.0.lock();
         match &*cached {
             Some((known, restrictions)) if *known == generation => Arc::clone(restrictions),
-            _ => Arc::clone(&cached.insert((generation, Arc::new(Restrictions::of(levels, own, baseline)))).1),
+            _ => Arc::clone(&cached.insert((generation, Arc::new(Restrictions::of(levels, own)))).1),
         }
     }
 }

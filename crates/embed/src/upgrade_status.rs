@@ -37,10 +37,15 @@ pub struct MemberVersion {
 }
 
 #[cfg(feature = "serde")]
-use crate::description::{is_ahead, version_of};
+use crate::description::{baseline_of, is_ahead, version_of};
 
 #[cfg(not(feature = "serde"))]
 fn version_of(_description: &bytes::Bytes) -> Option<u16> {
+    None
+}
+
+#[cfg(not(feature = "serde"))]
+fn baseline_of(_announced: &bytes::Bytes) -> Option<bytes::Bytes> {
     None
 }
 
@@ -57,8 +62,13 @@ impl UpgradeStatus {
             Support::Unknown | Support::Silent => Default::default(),
         };
         let promised = versions.levels.record().promised.application;
-        let required = if promised.is_empty() { &versions.history.baseline } else { &promised };
-        let is_application_ahead = status.members.iter().any(|member| is_ahead(&description(member), required));
+        let is_application_ahead = if promised.is_empty() {
+            // Each member announces the earliest format that it knows.
+            let mut announced = status.members.iter().map(description);
+            announced.any(|announced| baseline_of(&announced).is_some_and(|baseline| is_ahead(&announced, &baseline)))
+        } else {
+            status.members.iter().any(|member| is_ahead(&description(member), &promised))
+        };
         let member = |member: &MemberLevel| MemberVersion {
             id: member.id,
             release: member.release().map(str::to_owned),

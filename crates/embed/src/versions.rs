@@ -4,11 +4,11 @@
 //! directory, so that an incompatible change is found before the node applies anything, even without a cluster.
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kontiki_engine::level::{Application, LevelOptions, LevelPolicy, LevelRecord, Levels};
+use kontiki_engine::level::{Application, LearnApplication, LevelOptions, LevelPolicy, LevelRecord, Levels};
 use kontiki_world::{Clock, Disk};
 
 use crate::checked::{Problem, Reader, replace};
@@ -23,6 +23,10 @@ pub struct Described {
     pub application: Arc<dyn Application>,
     /// The version of the commands that a description stands for.
     pub version_of: fn(&Bytes) -> Option<u16>,
+    /// The [baseline](History::baseline) in what a member announces.
+    pub baseline_of: fn(&Bytes) -> Option<Bytes>,
+    /// Names a variant whose name differs between two descriptions.
+    pub renamed: fn(&Bytes, &Bytes) -> Option<String>,
 }
 
 /// What this node knows about the versions in its cluster.
@@ -31,7 +35,8 @@ pub struct Versions {
     pub levels: Levels,
     /// The description of this application. Empty for the byte-level API.
     pub own: Bytes,
-    pub history: History,
+    /// The descriptions of the last release with each version that has run on this directory.
+    pub releases: Vec<Bytes>,
     #[cfg(feature = "serde")]
     pub restrictions: crate::restrictions::Cache,
 }
@@ -39,7 +44,8 @@ pub struct Versions {
 /// The releases of the application that have run on a directory.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct History {
-    /// The format that this node may write until its cluster has agreed on one: that of its earliest release.
+    /// The format that this node may write until its cluster has agreed on one: the earliest that it has run or
+    /// learned from a peer. So the format is remembered after all members that ran it have been replaced.
     pub baseline: Bytes,
     /// The last release with each version.
     pub releases: Vec<Bytes>,
@@ -60,11 +66,28 @@ impl History {
         replace(disk, path, |writer| blocks.try_for_each(|block| writer.write_block(block))).map(drop)
     }
 
-    fn with(&self, Described { description, application, version_of }: &Described) -> History {
+    fn with(&self, Described { description, application, version_of, .. }: &Described) -> History {
         let is_later = !self.baseline.is_empty() && application.covers(description, &self.baseline);
         let baseline = if is_later { self.baseline.clone() } else { application.written(description) };
         let others = self.releases.iter().filter(|release| version_of(release) != version_of(description));
         History { baseline, releases: others.chain([description]).cloned().collect() }
+    }
+
+    /// What a member announces until a format is agreed on: its description, and then the baseline if that differs.
+    fn announcement(&self, Described { description, application, .. }: &Described) -> Bytes {
+        match self.baseline == application.written(description) {
+            true => description.clone(),
+            false => [&description[..], &self.baseline].concat().into(),
+        }
+    }
+
+    /// Adopts a peer's baseline if it is earlier, and returns whether it was.
+    fn learn(&mut self, Described { application, baseline_of, .. }: &Described, announced: &Bytes) -> bool {
+        let is_earlier =
+            |theirs: &Bytes| application.covers(&self.baseline, theirs) && !application.covers(theirs, &self.baseline);
+        let Some(earlier) = baseline_of(announced).filter(is_earlier) else { return false };
+        self.baseline = earlier;
+        true
     }
 }
 
@@ -79,17 +102,39 @@ pub fn check(disk: &dyn Disk, dir: &Path, level: &LevelRecord, described: &Descr
             path.display()
         )),
     })?;
-    let Described { description, application, .. } = described;
+    let Described { description, application, renamed, .. } = described;
     let promised = &level.promised.application;
     let is_too_old = !promised.is_empty() && !application.covers(description, promised);
     let conflict = history.releases.iter().find_map(|release| application.conflict(description, release));
     match conflict.or_else(|| is_too_old.then(|| application.explain(description, promised))) {
-        None => Ok(history),
+        None => {
+            // The bytes cannot show whether a variant has only a new name, or has been replaced by another one.
+            if let Some(change) = history.releases.iter().find_map(|release| renamed(description, release)) {
+                tracing::warn!(
+                    change,
+                    "a command variant has a new name, and earlier commands are read as this variant"
+                );
+            }
+            Ok(history)
+        }
         Some(problem) => Err(StartError::Settings(format!(
             "this release of the application cannot use the data in {}, which has not been changed: {problem}",
             dir.display()
         ))),
     }
+}
+
+/// Keeps the baseline in the file at `path` up to date with what the peers announce.
+fn learner(mut history: History, described: Described, disk: Arc<dyn Disk>, path: PathBuf) -> LearnApplication {
+    Box::new(move |announced| {
+        if !history.learn(&described, announced) {
+            return None;
+        }
+        if let Err(error) = history.write(&*disk, &path) {
+            tracing::warn!(%error, path = %path.display(), "cannot save the earliest format of the application's commands");
+        }
+        Some(history.announcement(&described))
+    })
 }
 
 /// What [`Versions::open`] needs besides the directory.
@@ -113,37 +158,36 @@ impl Versions {
     ) -> Result<Versions, StartError> {
         let Opening { policy, described, history: former, clock, boot, records_release } = opening;
         let history = described.as_ref().map_or_else(|| former.clone(), |described| former.with(described));
+        let formats = dir.join(FORMATS_FILE);
         if records_release && history != former {
-            let path = dir.join(FORMATS_FILE);
-            history.write(&**disk, &path).map_err(io("write", path.display()))?;
+            history.write(&**disk, &formats).map_err(io("write", formats.display()))?;
         }
         // Nothing else changes the identity once the engine runs.
-        let (disk, path, mut saved) = (Arc::clone(disk), dir.join("identity"), identity.clone());
+        let identity_disk = Arc::clone(disk);
+        let path = dir.join("identity");
+        let mut saved = identity.clone();
         let save = move |level: &LevelRecord| {
             saved.level = level.clone();
-            saved.write(&*disk, &path).map_err(io::Error::other)
+            saved.write(&*identity_disk, &path).map_err(io::Error::other)
         };
         let mut options = LevelOptions::new(policy, identity.level.clone(), Box::new(save), boot);
         options.clock = Some(clock);
-        if let Some(Described { description, application, .. }) = described {
-            // Until a format is agreed on, a member that joins with an empty directory learns the baseline from here.
+        let releases = history.releases.clone();
+        let own = described.as_ref().map(|described| described.description.clone()).unwrap_or_default();
+        if let Some(described) = described {
             let is_agreed = !identity.level.committed.application.is_empty();
-            let is_implied = is_agreed || history.baseline == application.written(&description);
-            options.supported.application = match is_implied {
-                true => description,
-                false => [&description[..], &history.baseline].concat().into(),
-            };
-            options.application = Some(application);
+            options.supported.application = if is_agreed { own.clone() } else { history.announcement(&described) };
+            options.application = Some(Arc::clone(&described.application));
+            options.learn = Some(learner(history, described, Arc::clone(disk), formats));
         }
-        let own = options.supported.application.clone();
-        Ok(Versions::new(Levels::new(identity.member, options), own, history))
+        Ok(Versions::new(Levels::new(identity.member, options), own, releases))
     }
 
-    fn new(levels: Levels, own: Bytes, history: History) -> Versions {
+    fn new(levels: Levels, own: Bytes, releases: Vec<Bytes>) -> Versions {
         Versions {
             levels,
             own,
-            history,
+            releases,
             #[cfg(feature = "serde")]
             restrictions: Default::default(),
         }
@@ -152,6 +196,6 @@ impl Versions {
     #[cfg(test)]
     pub fn for_test() -> Versions {
         let options = LevelOptions::new(LevelPolicy::default(), LevelRecord::default(), Box::new(|_| Ok(())), 0);
-        Versions::new(Levels::new(kontiki_raft::NodeId(1), options), Bytes::new(), History::default())
+        Versions::new(Levels::new(kontiki_raft::NodeId(1), options), Bytes::new(), Vec::new())
     }
 }

@@ -3,8 +3,15 @@
 use std::collections::HashMap;
 use std::io::Read;
 use std::marker::PhantomData;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::SeqCst;
 
+use bytes::{Bytes, BytesMut};
 use kontiki_embed::typed::*;
+use kontiki_embed::{Inbox, Transport};
+use kontiki_sync::Mutex;
+use kontiki_transport::{decode, split_frame};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
@@ -337,6 +344,67 @@ async fn a_late_member_respects_a_level_that_has_always_been_held() {
     let group = late.group(GROUP);
     let (reason, _) = refusal(soon(group.retry(|| group.propose(Appended::Bonus))).await.map(|reply| reply.output));
     assert!(reason.contains("without Builder::hold_feature_level"), "{reason}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_held_level_outlives_the_members_that_ran_the_earlier_release() {
+    let site = Site::of(2);
+    let first = site.try_start::<First>(1, true).await.unwrap();
+    let second = site.try_start::<Appended>(2, true).await.unwrap();
+    assert_eq!(execute(&second, Appended::Deposit(1)).await, Ok(1));
+    let group = second.group(GROUP);
+    soon(group.retry(|| group.remove_member(NodeId(1)))).await.unwrap();
+    first.shutdown().await.unwrap();
+    let alone: Node<Account<Appended>> = site.replace(second, true).await;
+    let (reason, _) = refusal(execute(&alone, Appended::Bonus).await);
+    assert!(reason.contains("without Builder::hold_feature_level"), "{reason}");
+    assert!(alone.upgrade_status().rollback_possible);
+}
+
+/// Reports no connections, and can lose the messages about levels.
+#[derive(Clone, Default)]
+struct Wires {
+    inboxes: Arc<Mutex<HashMap<NodeId, Inbox>>>,
+    carries_levels: Arc<AtomicBool>,
+}
+
+struct Wire(NodeId, Wires);
+
+impl Transport for Wire {
+    fn start(&self, inbox: Inbox) {
+        self.1.inboxes.lock().insert(self.0, inbox);
+    }
+
+    fn send(&self, to: NodeId, message: Bytes) {
+        let first = split_frame(&mut BytesMut::from(message.clone())).unwrap().unwrap();
+        let is_about_levels = decode(first).unwrap().group() == GroupId(u64::MAX);
+        let inbox = self.1.inboxes.lock().get(&to).cloned();
+        if let Some(inbox) = inbox.filter(|_| !is_about_levels || self.1.carries_levels.load(SeqCst)) {
+            inbox.receive(self.0, message).unwrap();
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nothing_is_proposed_before_the_leader_has_told_what_it_can_decode() {
+    async fn start<O: Orders>(id: u64, wires: &Wires) -> Node<Account<O>> {
+        let builder = Node::builder(NodeId(id)).in_memory().settings(quick());
+        let builder = builder.transport(Wire(NodeId(id), wires.clone()), [1, 2, 3].map(NodeId));
+        builder.start(|_| Account(0, PhantomData)).await.unwrap()
+    }
+    let wires = Wires::default();
+    let (one, _two) = (start::<First>(1, &wires).await, start::<First>(2, &wires).await);
+    // The others look like a release without levels, with which a member must keep working.
+    assert_eq!(execute(&one, First::Deposit(1)).await, Ok(1));
+    let late = start::<Appended>(3, &wires).await;
+    let group = late.group(GROUP);
+    soon(group.retry(|| group.read(|account| account.0))).await.unwrap();
+    let early = group.with_timeout(quick().election_timeout / 4).propose(Appended::Bonus).await;
+    assert_eq!(early, Err(CallError::Unavailable.into()));
+
+    wires.carries_levels.store(true, SeqCst);
+    until("all have answered", || late.upgrade_status().members.iter().all(|it| it.version.is_some())).await;
+    assert_eq!(refusal(execute(&late, Appended::Bonus).await).1, [1, 2]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -26,6 +26,7 @@ use std::sync::atomic::Ordering::{Acquire, Release};
 use std::time::Duration;
 use std::{fmt, io};
 
+use bytes::Bytes;
 use kontiki_raft::NodeId;
 use kontiki_sync::{Mutex, MutexGuard};
 pub use kontiki_transport::{SUPPORTED_LEVEL, releases_supporting};
@@ -40,6 +41,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Replaces a member's record, atomically and durably. The place of the record must stop releases without levels.
 pub type SaveRecord = Box<dyn FnMut(&LevelRecord) -> io::Result<()> + Send>;
+
+/// Is shown a peer's [`Level::application`], and returns a new one for this process if it has learned something from it.
+pub type LearnApplication = Box<dyn FnMut(&Bytes) -> Option<Bytes> + Send>;
 
 /// How far a member lets the level rise. By default, that is as far as this release supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,6 +70,8 @@ pub struct LevelOptions {
     pub is_held: bool,
     /// Compares the [`Level::application`] parts. Without it, they are ignored.
     pub application: Option<Arc<dyn Application>>,
+    /// Called for each new description of a peer, until the cluster has committed a format.
+    pub learn: Option<LearnApplication>,
     /// The clock whose time of day this member tells its peers. It must also be the engine's clock.
     pub clock: Option<Arc<dyn Clock>>,
     /// The record that was saved last.
@@ -85,6 +91,7 @@ impl LevelOptions {
             supported: Level::number(supported),
             is_held,
             application: None,
+            learn: None,
             clock: None,
             record,
             save,
@@ -134,6 +141,12 @@ impl Levels {
     #[must_use]
     pub fn peer_clocks(&self, now: Duration) -> Vec<u64> {
         self.gate().peer_clocks(now)
+    }
+
+    /// Notes that a peer has answered some request. If the transport reports no connections, only this shows that the
+    /// peer's silence about levels has a meaning.
+    pub fn note_reachable(&self, id: NodeId) {
+        self.gate().note_reachable(id);
     }
 
     /// Asks all members for new answers.

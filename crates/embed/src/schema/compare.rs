@@ -11,6 +11,8 @@ pub struct Comparison {
     pub conflict: Option<String>,
     /// The variants at the end of this type's enums that the other release lacks.
     pub missing: Vec<MissingVariant>,
+    /// The first variant that has none of its names from the other release.
+    pub renamed: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,6 +56,12 @@ fn first_moved(own: &[Part], other: &[Part], kind: &str, path: &str) -> Option<S
     })
 }
 
+fn first_renamed(own: &[Part], other: &[Part], enum_name: &str) -> Option<String> {
+    let is_renamed = |(own, other): &(&Part, &Part)| !own.names.iter().any(|name| other.names.contains(name));
+    let (own, other) = own.iter().zip(other).find(is_renamed)?;
+    Some(format!("`{enum_name}::{}` was `{}`", own.names.first()?, other.names.first()?))
+}
+
 impl Schema {
     /// Compares this type, which a message calls `root`, with its form in another release.
     pub fn compare(&self, other: &Schema, root: &str) -> Comparison {
@@ -82,6 +90,7 @@ impl Schema {
                 }
                 (Node::Enum { name, variants }, Node::Enum { variants: theirs, .. }) => {
                     comparison.conflict = first_moved(variants, theirs, "variant", name);
+                    comparison.renamed = comparison.renamed.or_else(|| first_renamed(variants, theirs, name));
                     visit_parts(variants, theirs, name, "::");
                     for (index, variant) in (0..).zip(variants).skip(theirs.len()) {
                         let names = variant.names.clone();

@@ -21,7 +21,7 @@ fn conflict<New: DeserializeOwned, Old: DeserializeOwned>() -> String {
 
 #[track_caller]
 fn assert_same<New: DeserializeOwned, Old: DeserializeOwned>() {
-    let Comparison { conflict, missing } = compare::<New, Old>();
+    let Comparison { conflict, missing, .. } = compare::<New, Old>();
     assert_eq!((conflict, missing), (None, Vec::new()));
 }
 
@@ -103,6 +103,8 @@ fn changes_that_keep_the_bytes_are_compatible() {
     }
     assert_same::<Renamed, Order>();
     assert_same::<Order, Renamed>();
+    assert_eq!(compare::<Renamed, Order>().renamed.unwrap(), "`Renamed::Transfer` was `Move`");
+    assert_eq!(compare::<Order, Order>().renamed, None);
     assert_same::<HashMap<u8, u16>, Vec<(u8, u16)>>();
     assert_same::<HashSet<u8>, bytes::Bytes>();
 }

@@ -31,6 +31,15 @@ pub struct Session<M> {
     serial: u64,
     /// True while a command with this serial number may have been executed without its caller knowing the result.
     is_unresolved: bool,
+    /// The checksum of the command that was sent with this serial number. `None` if the attempts have differed.
+    sent: Option<u32>,
+}
+
+/// Whether all attempts with a serial number have had the same command.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Attempts {
+    Equal,
+    Different,
 }
 
 impl<M> fmt::Debug for Session<M> {
@@ -85,7 +94,10 @@ impl<M: StateMachine> Session<M> {
             if !is_retry {
                 self.serial += 1;
             }
-            match self.group.send_once(self.id, self.serial, command).await {
+            let checksum = crc32c::crc32c(&command.bytes);
+            self.sent = Some(checksum).filter(|_| !is_retry || self.sent == Some(checksum));
+            let attempts = if self.sent.is_some() { Attempts::Equal } else { Attempts::Different };
+            match self.group.send_once(self.id, self.serial, command, attempts).await {
                 Ok(result) => {
                     self.is_unresolved = false;
                     return Ok(result);
@@ -139,16 +151,20 @@ impl<M: StateMachine> Group<M> {
     /// # Errors
     /// [`CallError::Unavailable`] after a timeout.
     pub async fn open_session(&self) -> Result<Session<M>, CallError> {
-        Ok(Session { group: self.clone(), id: self.caller.open_session().await?, serial: 0, is_unresolved: false })
+        let id = self.caller.open_session().await?;
+        Ok(Session { group: self.clone(), id, serial: 0, is_unresolved: false, sent: None })
     }
 
     /// Executes a command for a client in another process, which can retry it on any member. The client numbers its
     /// commands from 1, and moves to the next number only when it knows the outcome. A retry returns the original result.
     ///
+    /// A number must never stand for two commands. To give up on one, call [`Group::resolve`] and take the next number.
+    /// That mistake is reported as [`CallError::AlreadyExecuted`], but only among commands of one [`StateMachine::VERSION`].
+    ///
     /// # Errors
     /// Same as [`Session::propose`]. An error says nothing about the client's earlier attempts.
     pub async fn propose_once(&self, session: SessionId, serial: u64, command: M::Command) -> ProposeResult<M> {
-        decode_result::<M>(&self.send_once(session, serial, &Encoded::new(command)?).await?)
+        decode_result::<M>(&self.send_once(session, serial, &Encoded::new(command)?, Attempts::Equal).await?)
     }
 
     /// [`Session::resolve`] for a command that was sent with [`Group::propose_once`].
@@ -173,7 +189,13 @@ impl<M: StateMachine> Group<M> {
         self.caller.close_session(session).await
     }
 
-    async fn send_once(&self, session: SessionId, serial: u64, command: &Encoded<M>) -> Result<Bytes, CallError> {
+    async fn send_once(
+        &self,
+        session: SessionId,
+        serial: u64,
+        command: &Encoded<M>,
+        attempts: Attempts,
+    ) -> Result<Bytes, CallError> {
         check_serial(serial)?;
         let request = timed(Condition::Once { session: session.0, serial }, &command.bytes);
         let result = match self.check_support(&command.value, self.caller.deadline()).await {
@@ -183,7 +205,7 @@ impl<M: StateMachine> Group<M> {
         let result = match result {
             // During an upgrade, a member with another version may have executed the command.
             Err(error @ (CallError::AlreadyExecuted { .. } | CallError::NotSupported { .. })) => {
-                Box::pin(self.original_result(session, serial, &command.bytes)).await?.ok_or(error)
+                Box::pin(self.original_result(session, serial, &command.bytes, attempts)).await?.ok_or(error)
             }
             result => result,
         };
@@ -196,15 +218,16 @@ impl<M: StateMachine> Group<M> {
         session: SessionId,
         serial: u64,
         command: &[u8],
+        attempts: Attempts,
     ) -> Result<Option<Bytes>, CallError> {
         let last = move |state: &State<Erased>| state.last_in_session(session.0, serial);
         let Some((checksum, result)) = self.caller.read_state(self.caller.deadline(), last).await? else {
             return Ok(None);
         };
-        // A checksum that another version has stored cannot be compared, so the serial number alone decides.
+        // A checksum that another version has stored cannot be compared, so the caller's word decides.
         let is_other_version = result_version(&result).is_some_and(|version| version != M::VERSION);
         let own = normalized_checksum::<M>(command).unwrap_or_else(|| crc32c::crc32c(command));
-        Ok((is_other_version || checksum == own).then_some(result))
+        Ok((checksum == own || (is_other_version && attempts == Attempts::Equal)).then_some(result))
     }
 
     /// Makes a result of another version readable, if that version has the same types of results.

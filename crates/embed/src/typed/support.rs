@@ -17,7 +17,7 @@ use crate::versions::Versions;
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 fn restrictions(versions: &Versions) -> Arc<Restrictions> {
-    versions.restrictions.get(&versions.levels, &versions.own, &versions.history.baseline)
+    versions.restrictions.get(&versions.levels, &versions.own)
 }
 
 /// The members that keep a command from being supported.
@@ -95,16 +95,30 @@ impl<M: StateMachine> Group<M> {
             || self.caller.status().map_or(true, |status| restrictions.are_known(status.leader))
     }
 
+    /// Waits until the members' answers show what may be proposed.
+    async fn until_known(&self, deadline: Duration) -> Result<(), CallError> {
+        let context = &self.caller.context;
+        while !self.knows(&restrictions(self.versions())) {
+            // After a read, a node that has just started or joined knows the members, and that it can reach the leader.
+            self.caller.read_state(deadline, |_| ()).await?;
+            if let Some(leader) = self.caller.status()?.leader {
+                self.versions().levels.note_reachable(leader);
+            }
+            if self.knows(&restrictions(self.versions())) {
+                break;
+            }
+            context.pause(POLL_INTERVAL).await;
+            if context.clock.now() >= deadline {
+                return Err(CallError::Unavailable);
+            }
+        }
+        Ok(())
+    }
+
     async fn until_supported(&self, command: &M::Command, deadline: Duration) -> Result<(), CallError> {
         let context = &self.caller.context;
-        // After a read, a node that has just started or joined knows the members.
-        if !self.knows(&restrictions(self.versions())) {
-            self.caller.read_state(deadline, |_| ()).await?;
-        }
+        self.until_known(deadline).await?;
         let deadline = deadline.min(context.clock.now() + 2 * context.settings.election_timeout);
-        while !self.knows(&restrictions(self.versions())) && context.clock.now() < deadline {
-            context.pause(POLL_INTERVAL).await;
-        }
         loop {
             let Some(what) = restrictions(self.versions()).violation(M::VERSION, command) else { return Ok(()) };
             let obstacles = Obstacles::of::<M>(self.versions(), command);
@@ -120,7 +134,7 @@ impl<M: StateMachine> Group<M> {
     pub(super) fn reads_results_of(&self, version: u16) -> bool {
         let versions = self.versions();
         let own = Description::decode(&versions.own).expect("this process has encoded it");
-        let earlier = versions.history.releases.iter().filter_map(|release| Description::decode(release));
+        let earlier = versions.releases.iter().filter_map(|release| Description::decode(release));
         let members = versions.levels.status().members;
         let mut known = earlier.chain(members.iter().filter_map(description_of));
         known.find(|other| other.version == version).is_some_and(|other| own.result_conflict(&other).is_none())

@@ -14,7 +14,7 @@ use kontiki_world::Clock;
 use super::message::{Announcement, Message, Question};
 use super::order::{Level, LevelRecord, Order};
 use super::status::{LevelStatus, MemberLevel, Support};
-use super::{LevelOptions, SaveRecord};
+use super::{LearnApplication, LevelOptions, SaveRecord};
 use crate::bug;
 
 #[cfg(test)]
@@ -74,6 +74,7 @@ pub struct Gate {
     id: NodeId,
     boot: u64,
     order: Order,
+    learn: Option<LearnApplication>,
     clock: Option<Arc<dyn Clock>>,
     /// Its record is durable.
     own: Announcement,
@@ -91,7 +92,7 @@ pub struct Gate {
 
 impl Gate {
     pub fn new(id: NodeId, options: LevelOptions) -> Gate {
-        let LevelOptions { supported, is_held, application, clock, record, save, boot } = options;
+        let LevelOptions { supported, is_held, application, learn, clock, record, save, boot } = options;
         assert!(record.promised.number <= supported.number, "the caller refuses data from a later release");
         let release = env!("CARGO_PKG_VERSION").to_owned();
         let offered = record.promised.clone();
@@ -99,6 +100,7 @@ impl Gate {
             id,
             boot,
             order: Order(application),
+            learn,
             own: Announcement { release, is_held, supported, offered, record, members: Vec::new(), time_of_day_ms: 0 },
             clock,
             peers: BTreeMap::new(),
@@ -171,6 +173,12 @@ impl Gate {
         self.review_admission(id);
     }
 
+    pub fn note_reachable(&mut self, id: NodeId) {
+        if self.peers.get(&id).is_some_and(|peer| !peer.is_connected && peer.answer.is_none()) {
+            self.connected(self.now, id);
+        }
+    }
+
     pub fn disconnected(&mut self, id: NodeId) {
         if let Some(peer) = self.peers.get_mut(&id) {
             peer.is_connected = false;
@@ -187,15 +195,14 @@ impl Gate {
         let now = self.pass_time(now);
         let peer = self.peers.entry(from).or_default();
         let is_first_question = message.answer.is_none();
+        let mut newly_supported = None;
         if let Some((question, announcement)) = message.answer
             && question.boot == self.boot
             && question.asked_at < now
             && peer.answer_since(question.asked_at).is_none()
         {
             let is_new = peer.answer.as_ref().is_none_or(|(_, known)| known.supported != announcement.supported);
-            if is_new && let Some(change) = self.order.conflict(&self.own.supported, &announcement.supported) {
-                tracing::error!(peer = from.0, change, "a peer runs an incompatible application, and is sent no data");
-            }
+            newly_supported = is_new.then(|| announcement.supported.clone());
             peer.is_connected |= question.asked_at >= peer.connected_at;
             peer.answer = Some((question.asked_at, announcement));
             peer.answered_at = now;
@@ -208,7 +215,21 @@ impl Gate {
                 peer.ask_again(now);
             }
         }
+        if let Some(supported) = newly_supported {
+            self.compare_applications(from, &supported);
+        }
         self.review_admission(from);
+    }
+
+    fn compare_applications(&mut self, peer: NodeId, theirs: &Level) {
+        if let Some(change) = self.order.conflict(&self.own.supported, theirs) {
+            tracing::error!(peer = peer.0, change, "a peer runs an incompatible application, and is sent no data");
+        } else if self.own.record.committed.application.is_empty()
+            && let Some(learned) = self.learn.as_mut().and_then(|learn| learn(&theirs.application))
+        {
+            self.own.supported.application = learned;
+            self.refresh();
+        }
     }
 
     /// True if the next step may depend on a change of the members.
