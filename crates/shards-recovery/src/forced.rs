@@ -43,6 +43,8 @@ pub enum RecoveryError {
     Refused { store: StoreId, reason: String },
     #[error("store {0} is responding, so it is not lost: remove it from the list of lost stores")]
     NotLost(StoreId),
+    #[error("store {0} is responding again, but an earlier run has already begun to recover without it")]
+    ReturnedTooLate(StoreId),
     #[error("store {store} is not lost: this command cannot reach it, but store {peer} is connected to it")]
     StillConnected { store: StoreId, peer: StoreId },
     #[error("store {store} is not responding: {cause}")]
@@ -69,6 +71,10 @@ impl RecoveryError {
             RecoveryError::Refused { .. } => Some(
                 "If access control is enabled, use a certificate with the `steer` permission. If the store runs an \
                  earlier release, upgrade it.",
+            ),
+            RecoveryError::ReturnedTooLate(_) => Some(
+                "Stop all stores that were declared lost, keep copies of their data directories, and run the same \
+                 command again. The recovered ranges serve no requests until it has finished.",
             ),
             RecoveryError::StillConnected { .. } => Some(
                 "Remove it from the list of lost stores, and run this command from a machine that can reach it. If its \
@@ -331,6 +337,11 @@ impl Recovery<'_> {
         };
         let present = self.known.iter().filter(|store| store.state != StoreState::Removed);
         let answers = join_all(present.map(|store| ask(store.id))).await;
+        // Advising to keep a store that has returned would leave the forced ranges blocked.
+        let has_begun = answers.iter().flatten().flatten().any(|survey| !survey.forced.is_empty());
+        if let Some(Err(RecoveryError::NotLost(store))) = answers.iter().find(|answer| has_begun && answer.is_err()) {
+            return Err(RecoveryError::ReturnedTooLate(*store));
+        }
         let surveys: Vec<Survey> = answers.into_iter().filter_map(Result::transpose).collect::<Result<_, _>>()?;
 
         let mut replicas = surveys.iter().flat_map(|survey| &survey.replicas);

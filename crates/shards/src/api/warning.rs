@@ -38,6 +38,15 @@ pub enum Warning {
     RowsDamaged { store: StoreId, ranges: Vec<RangeId> },
     /// The replica of a store has other rows than another one, and no majority shows which is right.
     ReplicasDiffer { store: StoreId, range: RangeId },
+    /// A forced recovery has begun to change these ranges of a store. If `is_blocked`, some of them serve no requests.
+    RecoveryUnfinished { store: StoreId, ranges: Vec<RangeId>, is_blocked: bool },
+}
+
+fn name_ranges(ranges: &[RangeId]) -> String {
+    let named: Vec<String> = ranges.iter().take(RANGES_NAMED).map(RangeId::to_string).collect();
+    let noun = if ranges.len() == 1 { "range" } else { "ranges" };
+    let more = if ranges.len() > RANGES_NAMED { " and more" } else { "" };
+    format!("{noun} {}{more}", named.join(", "))
 }
 
 impl Warning {
@@ -99,11 +108,13 @@ impl Warning {
                 format!("The disk of store {store} is full. Its ranges reject new data; reads and deletes still work.")
             }
             Warning::RowsDamaged { store, ranges } => {
-                let named: Vec<String> = ranges.iter().take(RANGES_NAMED).map(RangeId::to_string).collect();
-                let noun = if ranges.len() == 1 { "range" } else { "ranges" };
-                let more = if ranges.len() > RANGES_NAMED { " and more" } else { "" };
-                format!("Store {store} has corrupt data on disk in {noun} {}{more}.", named.join(", "))
+                format!("Store {store} has corrupt data on disk in {}.", name_ranges(ranges))
             }
+            Warning::RecoveryUnfinished { store, ranges, is_blocked } => format!(
+                "The forced recovery of {} on store {store} has not finished. Until it has, {}.",
+                name_ranges(ranges),
+                if *is_blocked { "requests for those keys fail" } else { "those keys get no further replicas" }
+            ),
         }
     }
 
@@ -124,6 +135,7 @@ impl Warning {
             Warning::FilesGone { .. } | Warning::EntriesLost { .. } => sharded::DISK_LOST,
             Warning::DiskFull { .. } => sharded::STORE_FULL,
             Warning::RowsDamaged { .. } | Warning::ReplicasDiffer { .. } => sharded::DATA_CORRUPTION,
+            Warning::RecoveryUnfinished { .. } => sharded::QUORUM_LOST,
         }
     }
 
@@ -169,6 +181,11 @@ impl Warning {
                                                replica is correct. Copy the data directories, test the machines' \
                                                memory, and report this as a bug."
                 .to_owned(),
+            Warning::RecoveryUnfinished { .. } => {
+                "Unless `kontiki ranges recover` is still running, repeat it with the \
+                                                   same arguments. If a lost store has returned, stop that store first."
+                    .to_owned()
+            }
             Warning::DiskFull { .. } => "Add a store, enlarge the disk, or delete data. Versions that transactions \
                                          have deleted or overwritten occupy space until `kontiki ranges gc` removes \
                                          them. Do not delete any files in the data directory."
@@ -191,6 +208,7 @@ impl Warning {
                 | Warning::DiskFull { .. }
                 | Warning::RowsDamaged { .. }
                 | Warning::ReplicasDiffer { .. }
+                | Warning::RecoveryUnfinished { .. }
         );
         !self.is_about_clocks() && !is_about_files
     }

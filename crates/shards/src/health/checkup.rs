@@ -72,7 +72,11 @@ impl Checkup {
         }
         let backups = store.backup_status().clone();
         let (warnings, words) = (store.warnings(), |warning: &Warning| (warning.what(), warning.advice()));
-        let refuses = |warning: &&Warning| matches!(warning, Warning::DiskFull { .. } | Warning::RefusesClients { .. });
+        let refuses = |warning: &&Warning| match warning {
+            Warning::DiskFull { .. } | Warning::RefusesClients { .. } => true,
+            Warning::RecoveryUnfinished { is_blocked, .. } => *is_blocked,
+            _ => false,
+        };
         Checkup {
             is_cut_off: !reaches_placement,
             bytes: store.old_versions(),

@@ -31,6 +31,7 @@ impl Store {
             let undecided = self.0.ranges().into_iter().filter(|it| it.state().mismatch == Some(Mismatch::Undecided));
             warnings.extend(undecided.map(|replica| Warning::ReplicasDiffer { store: self.id(), range: replica.id }));
         }
+        warnings.extend(self.unfinished_recovery());
         let is_removed = |id| self.0.stores.borrow().iter().any(|it| it.id == id && it.state == StoreState::Removed);
         warnings.retain(|warning| !matches!(warning, Warning::Replaced { store, .. } if is_removed(*store)));
         warnings

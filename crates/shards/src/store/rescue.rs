@@ -11,7 +11,7 @@ use kontiki_txn::Timestamp;
 use kontiki_world::before;
 use tokio::sync::oneshot;
 
-use crate::api::{DiscontinuityCause, Epoch, Error, RangeId, Request, Span, StoreId, Target};
+use crate::api::{DiscontinuityCause, Epoch, Error, RangeId, Request, Span, StoreId, Target, Warning};
 use crate::backup::Captured;
 use crate::codec::encode;
 use crate::command::{Command, Update};
@@ -171,6 +171,15 @@ impl Store {
             Step::Finish => self.finish().await?,
         }
         Ok(())
+    }
+
+    /// The warning while ranges here have been forced, and their recovery has not finished.
+    pub(super) fn unfinished_recovery(&self) -> Option<Warning> {
+        let mut forced = self.0.ranges();
+        forced.retain(|replica| replica.state().forced.is_some());
+        let is_blocked = forced.iter().any(|replica| replica.state().awaits_fit(self.id()));
+        let ranges: Vec<RangeId> = forced.iter().map(|replica| replica.id).collect();
+        (!ranges.is_empty()).then(|| Warning::RecoveryUnfinished { store: self.id(), ranges, is_blocked })
     }
 
     /// An order to force a replica can arrive late, when an earlier one has been carried out and the range works again.

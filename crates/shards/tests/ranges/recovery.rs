@@ -2,8 +2,11 @@
 
 use std::time::Duration;
 
+use kontiki_shards::health::Checkup;
 use kontiki_shards::rescue::{Step, Survey, plan};
-use kontiki_shards::{Error, Operation, Placement, RangeId, Request, Response, Settings, Steer, Store, StoreId};
+use kontiki_shards::{
+    Error, Operation, Placement, RangeId, Request, Response, Settings, Steer, Store, StoreId, Warning,
+};
 
 use crate::support::{Cluster, key, settings, target, until};
 
@@ -46,10 +49,16 @@ async fn a_forced_range_waits_for_the_rest_of_its_recovery_even_after_a_restart(
     })
     .await;
 
+    let unfinished =
+        |is_blocked| [Warning::RecoveryUnfinished { store: own, ranges: vec![range.descriptor.id], is_blocked }];
+    assert_eq!(store.warnings(), unfinished(true));
+    assert!(Checkup::of(&store, &cluster.client).await.refusal.unwrap().0.contains("requests for those keys fail"));
+
     let steps = plan(&[survey(&store).await], &[].into()).stages.concat();
     let [(_, fit @ Step::Fit { .. })] = &steps[..] else { panic!("{steps:?}") };
     store.rescue(fit.clone()).await.unwrap();
     cluster.assert_has(0..10).await;
+    assert_eq!(store.warnings(), unfinished(false));
 
     let other = cluster.stores.add().await.unwrap();
     cluster.administer(Steer::Replicas(2)).await.unwrap();
@@ -68,6 +77,7 @@ async fn a_forced_range_waits_for_the_rest_of_its_recovery_even_after_a_restart(
 
     store.rescue(Step::Finish).await.unwrap();
     assert_eq!(survey(&store).await.forced, []);
+    assert_eq!(store.warnings(), []);
     until("the range has the replica", async || cluster.ranges().await[0].descriptor.has(other)).await;
     for late in [order, fit.clone()] {
         assert!(store.rescue(late).await.unwrap_err().to_string().contains("changed during the"));
