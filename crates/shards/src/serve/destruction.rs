@@ -1,13 +1,13 @@
 //! Deletes a span of transactional keys (`DeleteRange`).
 //!
 //! The quick way drops the rows with all their versions, and frees their space at once. No feed can report that, so it is recorded
-//! as a [discontinuity](crate::Discontinuity). While a change log or a feed depends on the range, the keys are deleted by ordinary
-//! transactions instead. Every reader then sees the deletions, and each moment before and after them can be restored.
+//! as a [discontinuity](crate::Discontinuity). While anybody may need the history of the span, the keys are deleted by ordinary
+//! transactions instead. Every reader then sees the deletions, and each moment before and after them can be read and restored.
 
 use bytes::Bytes;
 use kontiki_txn::{Isolation, LockInfo, Read, Reply, Timestamp, View};
 
-use crate::api::{Column, DiscontinuityCause, Error, Hold, Response, Scope, Span};
+use crate::api::{Column, DiscontinuityCause, Error, Hold, Response, Span};
 use crate::backup::HOLD_SERVICE;
 use crate::bug::{self, planted};
 use crate::client::{Client, TxnError, TxnOptions};
@@ -37,14 +37,32 @@ impl Drop for FeedsPaused<'_> {
     }
 }
 
+/// Who needs the old versions in a span.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Need {
+    Nobody,
+    /// A feed, the change log, or the cluster's retention period. These give way if a store is full.
+    WhileThereIsSpace,
+    /// A keyspace's own retention period, or a service's safe point. These are guarantees.
+    Promised,
+}
+
 impl Core {
     pub(super) async fn destroy(&self, context: &RequestContext, span: &Span) -> Result<Response, Error> {
         let client = self.own_client.lock().upgrade();
         // Without free space the versions could not be written, and whoever deletes then needs the space at once.
         // The quota of a keyspace does not matter, because deletions pass it.
         let has_space = self.full_disk_warning().is_none() && self.check_stores(context).is_ok();
-        let has_readers = self.has_readers_of_changes(context) && !planted(bug::DESTRUCTION_NOT_RECORDED);
-        if let Some(client) = client.filter(|_| has_space && has_readers && !self.is_beyond_repair(context, span)) {
+        // A retention period or a hold that was confirmed before this request must count.
+        self.refresh_table(context.deadline).await?;
+        let keeps_history = match self.need_for_history(context, span) {
+            _ if planted(bug::DESTRUCTION_NOT_RECORDED) => false,
+            Need::Nobody => false,
+            Need::WhileThereIsSpace => has_space,
+            Need::Promised => true,
+        };
+        if keeps_history && !self.is_beyond_repair(context, span) {
+            let client = client.ok_or_else(|| Error::Unavailable(format!("store {} is not ready", self.id())))?;
             // Some clients send the same request through every store. These copies would conflict on every key.
             let _turn = context.replica.deletion_turn.lock().await;
             match self.delete_keys(context, &client, span).await {
@@ -64,12 +82,28 @@ impl Core {
         is_corrupt && self.whole_copies(context.replica.id, &record).is_empty()
     }
 
-    fn has_readers_of_changes(&self, context: &RequestContext) -> bool {
+    fn need_for_history(&self, context: &RequestContext, span: &Span) -> Need {
+        let Some(bounds) = span.encoded().intersect(&context.span) else { return Need::Nobody };
         let now = Timestamp::of_millis(self.time().map_or(0, |time| time.earliest_ms));
-        let hold =
-            self.table().settings.get(&Hold::key(Scope::All, HOLD_SERVICE.as_bytes())).and_then(Hold::read_scoped);
-        let has_change_log = hold.is_some_and(|(_, hold)| hold.seconds_left(now) >= 0);
-        has_change_log || context.replica.state().commits.is_followed()
+        let is_followed = context.replica.state().commits.is_followed();
+        let policy = self.policy();
+        let table = self.table();
+        let scopes = table.scopes_in(&bounds);
+        let holds = table.settings.values().filter_map(Hold::read_scoped);
+        let services: Vec<Bytes> = holds
+            .filter(|(scope, hold)| hold.seconds_left(now) >= 0 && scopes.iter().any(|own| table.overlap(*own, *scope)))
+            .map(|(_, hold)| hold.service)
+            .filter(|service| service != Hold::COLLECTOR)
+            .collect();
+        if scopes.iter().any(|scope| policy.promised(*scope).is_some())
+            || services.iter().any(|service| service != HOLD_SERVICE)
+        {
+            Need::Promised
+        } else if is_followed || !services.is_empty() || policy.stores.values().any(|store| store.keep.is_some()) {
+            Need::WhileThereIsSpace
+        } else {
+            Need::Nobody
+        }
     }
 
     async fn drop_rows(&self, context: &RequestContext, span: &Span) -> Result<Response, Error> {

@@ -1,6 +1,8 @@
 //! `DeleteRange` without a change log, which removes rows with their history.
 
-use kontiki_shards::{Backup, DiscontinuityCause, Operation, Request, Span, StoreId, TxnOptions};
+use std::time::Duration;
+
+use kontiki_shards::{Backup, Decision, DiscontinuityCause, Operation, Request, Span, StoreId, TxnOptions};
 
 use crate::support::{Cluster, settings, target, until};
 
@@ -52,4 +54,33 @@ async fn an_interrupted_destruction_also_ends_the_feeds_that_began_during_it() {
 
     until("its record is closed", async || causes(&cluster).await == [DiscontinuityCause::Destruction]).await;
     assert!(cluster.client.policy().await.unwrap().discontinuity_after(during, &Span::default()).is_some());
+}
+
+#[tokio::test]
+async fn the_safe_point_of_a_service_keeps_the_history() {
+    let cluster = with_one_key().await;
+    let mut reader = cluster.client.begin(TxnOptions::default()).await.unwrap();
+    let before = cluster.client.timestamp().await.unwrap();
+    cluster.stores.store(StoreId(1)).hold_safe_point("consumer".into(), before, 3_600).await.unwrap();
+    destroy(&cluster).await;
+
+    assert_eq!(reader.get(b"old/key").await.unwrap().unwrap(), "value");
+    let mut later = cluster.client.begin(TxnOptions::default()).await.unwrap();
+    assert_eq!(later.get(b"old/key").await.unwrap(), None);
+    assert_eq!(causes(&cluster).await, []);
+}
+
+#[tokio::test]
+async fn the_retention_period_of_a_keyspace_keeps_only_its_own_history() {
+    let cluster = with_one_key().await;
+    let key = b"x\0\0\0order";
+    cluster.client.run(TxnOptions::default(), async |txn| txn.put(key, b"paid").await).await.unwrap();
+    cluster.client.decide(&Decision::Keep(0, Some(Duration::from_secs(3_600)))).await.unwrap();
+    let mut reader = cluster.client.begin(TxnOptions::default()).await.unwrap();
+    for prefix in [&key[..], b"old/"] {
+        let destroy = |_: &_| Operation::Destroy(Span::with_prefix(prefix));
+        cluster.client.at_key(&kontiki_txn::key::encode(prefix), destroy).await.unwrap();
+    }
+    assert_eq!(reader.get(key).await.unwrap().unwrap(), "paid");
+    assert_eq!(causes(&cluster).await, [DiscontinuityCause::Destruction]);
 }
