@@ -6,7 +6,7 @@ use kontiki_backups::time::show;
 use kontiki_cli::output::gotext::size;
 use kontiki_cli::units;
 use kontiki_shards::backup::CaptureError;
-use kontiki_shards::{Error, TxnError};
+use kontiki_shards::{Error, StoreId, TxnError};
 use kontiki_txn::Timestamp;
 
 use super::catalog::Window;
@@ -57,6 +57,13 @@ pub enum RestoreError {
         units::shown(*.quota)
     )]
     OverQuota { needed: u64, quota: u64 },
+    #[error(
+        "no key was changed: store {store} would hold about {} including old versions, which is too close to its quota \
+         of {}",
+        size(*.needed),
+        units::shown(*.quota)
+    )]
+    OverStoreQuota { store: StoreId, needed: u64, quota: u64 },
     #[error("{cause}")]
     KeyspaceIncomplete { cause: Box<RestoreError>, keyspace: String, flags: String },
     #[error(transparent)]
@@ -173,6 +180,11 @@ impl RestoreError {
             }
             RestoreError::OverQuota { .. } => {
                 "Remove the quota for the restore with `kontiki ranges keyspace set NAME --quota none`.".to_owned()
+            }
+            RestoreError::OverStoreQuota { .. } => {
+                "A full store rejects the writes of all keyspaces. Raise --quota-bytes, add stores, or free space with \
+                 `kontiki ranges gc`."
+                    .to_owned()
             }
             RestoreError::KeyspaceIncomplete { keyspace, flags, .. } => {
                 format!("Keyspace {keyspace:?} is only partly restored. Run the command again with {flags}.")

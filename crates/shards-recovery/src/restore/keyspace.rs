@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures_util::TryStreamExt as _;
 use kontiki_code_size::CollectTree;
 use kontiki_shards::{
-    Client, Keyspace, Raw, RawPut, Request, Response, Scope, Space, Span, Steer, TxnError, TxnOptions,
+    Client, Keyspace, Placement, Raw, RawPut, Request, Response, Scope, Space, Span, Steer, TxnError, TxnOptions,
 };
 use kontiki_txn::KeyChange;
 
@@ -17,6 +17,7 @@ use super::cluster::Target;
 use super::error::RestoreError;
 use super::piece::Versions;
 use super::portions::{Sink, in_portions};
+use super::room::{check_stores, fits};
 use crate::error::BackupError;
 use crate::progress::Stage;
 use crate::writes;
@@ -71,9 +72,7 @@ impl<'a> KeyspaceRestore<'a> {
         }
         // Nothing is deleted for a backup that then turns out to be corrupt, or too large.
         chosen.check(Scope::spans(source).to_vec(), &target.observer).await?;
-        if has_keys {
-            restore.check_quota().await?;
-        }
+        restore.check_room(has_keys).await?;
         Ok(restore)
     }
 
@@ -97,16 +96,26 @@ impl<'a> KeyspaceRestore<'a> {
     }
 
     /// What is deleted keeps its space as old versions, so there must be room for both.
-    async fn check_quota(&self) -> Result<(), RestoreError> {
-        let policy = self.target.client.policy().await?;
-        let Some(quota) = policy.keyspaces.get(&self.into.id).and_then(|limits| limits.quota_bytes) else {
-            return Ok(());
+    async fn check_room(&self, has_keys: bool) -> Result<(), RestoreError> {
+        let client = &self.target.client;
+        let Response::Cluster(status) = client.call(Request::Placement(Placement::Cluster)).await? else {
+            return Err(BackupError::UnexpectedResponse.into());
         };
+        // An empty keyspace that reaches its own quota loses nothing, and stops no other.
+        let limits = client.policy().await?.keyspaces.remove(&self.into.id);
+        let own_quota = limits.and_then(|limits| limits.quota_bytes).filter(|_| has_keys);
+        if own_quota.is_none() && status.stores.iter().all(|store| store.load.quota.is_none()) {
+            return Ok(());
+        }
         let chosen = self.chosen.clone();
         let source = self.source;
         let added = self.target.host.unblock(move || bytes_of(&chosen, source)).await?;
-        let needed = added + Keyspace::bytes(self.into.id, &self.target.client.ranges(Span::default()).await?);
-        if needed <= quota / 10 * 9 { Ok(()) } else { Err(RestoreError::OverQuota { needed, quota }) }
+        let ranges = client.ranges(Span::default()).await?;
+        let needed = added + Keyspace::bytes(self.into.id, &ranges);
+        if let Some(quota) = own_quota.filter(|quota| !fits(needed, *quota)) {
+            return Err(RestoreError::OverQuota { needed, quota });
+        }
+        check_stores(&status, &ranges, self.into.id, added)
     }
 
     async fn first_keys(&self, start: Bytes, limit: u32) -> Result<Vec<(Bytes, Bytes)>, TxnError> {

@@ -10,6 +10,7 @@ mod error;
 pub mod keyspace;
 pub mod piece;
 mod portions;
+mod room;
 
 pub use catalog::{Catalog, Moment, Window};
 pub use chosen::Chosen;

@@ -130,3 +130,21 @@ async fn a_manual_backup_that_the_disks_have_forgotten_is_not_continued() {
     assert_eq!(restored_state(&from, after).await, "a=90 b=10");
     assert!(cluster.terminal.text(&format!("backups list {from}")).await.contains("A new timeline started"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_keyspace_rollback_that_would_fill_the_store_changes_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    let from = format!("--from {}", dir.path().display());
+    let to = format!("--backup-to={}", dir.path().display());
+    let cluster = Operated::start(1, &[&to, OFTEN, "--quota-bytes=1MiB"]).await;
+    until_saved(&cluster.terminal, &from, Timestamp::ZERO).await;
+    let shop = keyspace(&cluster, "shop").await;
+    let large = commit(&shop, &[("large", &"v".repeat(600_000))]).await;
+    until_saved(&cluster.terminal, &from, large).await;
+    commit(&shop, &[("later", "kept")]).await;
+    cluster.terminal.until("stores", |shown| shown["stores"][0]["bytes"].as_u64() > Some(600_000)).await;
+
+    let restore = format!("backups restore {from} --time {large} --keyspace shop --replace");
+    cluster.terminal.refuses(&restore, "too close to its quota").await;
+    assert!(state(&shop, None).await.unwrap().ends_with("later=kept"));
+}

@@ -1,0 +1,45 @@
+//! Whether the stores have room for a keyspace restore. A store that it fills refuses the writes of all keyspaces.
+
+use kontiki_shards::{ClusterStatus, RangeInfo, Scope, StoreId, StoreState};
+
+use super::error::RestoreError;
+
+/// The sizes are estimates, so a tenth of the quota stays free.
+pub(super) fn fits(bytes: u64, quota: u64) -> bool {
+    bytes <= quota / 10 * 9
+}
+
+/// Refuses to add so many bytes to a keyspace, if a store would then be over its quota.
+pub(super) fn check_stores(
+    status: &ClusterStatus,
+    ranges: &[RangeInfo],
+    keyspace: u32,
+    added: u64,
+) -> Result<(), RestoreError> {
+    let spans = Scope::spans(keyspace);
+    let is_own = |range: &&RangeInfo| spans.iter().any(|span| span.intersect(&range.descriptor.span).is_some());
+    let own: Vec<&RangeInfo> = ranges.iter().filter(is_own).collect();
+    let bytes_on = |store: Option<StoreId>| -> u64 {
+        let there = own.iter().filter(|range| store.is_none_or(|store| range.descriptor.has(store)));
+        there.map(|range| range.bytes).sum()
+    };
+    let serving = status.stores.iter().filter(|store| store.info.state == StoreState::Serving);
+    let stores = serving.clone().count() as u64;
+    for store in serving {
+        let Some(quota) = store.load.quota else { continue };
+        // New keys land where the keyspace is now, and the balancer then spreads them over all stores.
+        let at_first = part(added, bytes_on(Some(store.info.id)), bytes_on(None));
+        let when_balanced = part(added, status.replicas.min(stores), stores);
+        let needed = store.load.bytes.saturating_add(at_first.max(when_balanced));
+        if !fits(needed, quota) {
+            return Err(RestoreError::OverStoreQuota { store: store.info.id, needed, quota });
+        }
+    }
+    Ok(())
+}
+
+/// `share / whole` of `bytes`, or zero if there is no whole.
+fn part(bytes: u64, share: u64, whole: u64) -> u64 {
+    assert!(share <= whole, "a share is counted from the same list as its whole");
+    (u128::from(bytes) * u128::from(share)).checked_div(whole.into()).unwrap_or(0) as u64
+}
