@@ -3,11 +3,13 @@
 use std::fmt;
 
 use bytes::Bytes;
-use kontiki_shards::{Client, Error, Scope, Space, Span};
+use kontiki_shards::{Client, Error, Scope, Space, Span, TxnError, TxnOptions};
 use kontiki_txn::key;
 
-/// Keyspace IDs are assigned in order. This many IDs after the highest listed one are reserved too, because a keyspace may
-/// be created during the copy, and a deleted one is no longer listed while its keys still exist.
+use super::error::Role;
+
+/// Keyspace IDs are assigned in order. In a destination, this many IDs after the highest listed one are reserved too, because a
+/// later keyspace would own the keys that were copied there.
 const SPARE_KEYSPACE_IDS: u32 = 65_535;
 const KEYSPACE_ID_MAX: u32 = 0xff_ffff;
 
@@ -32,8 +34,8 @@ pub struct Side {
     keyspace: Option<u32>,
     /// False for a TiKV cluster whose raw keys cannot have a TTL.
     pub has_ttls: bool,
-    /// The highest ID of a keyspace in the cluster. `None` if the cluster cannot have keyspaces.
-    pub last_keyspace: Option<u32>,
+    /// The highest ID whose keys count as those of a keyspace. `None` if the cluster cannot have keyspaces.
+    last_keyspace: Option<u32>,
 }
 
 impl Side {
@@ -43,6 +45,33 @@ impl Side {
             None => client,
         };
         Ok(Side { client, keyspace, has_ttls: true, last_keyspace: None })
+    }
+
+    /// Keeps a side with API version 1 away from the keys of keyspaces, of which the cluster lists those up to `last_listed`.
+    /// In a source, all later keys are the application's own, however much they look like those of a keyspace.
+    pub async fn reserve_keyspaces(&mut self, role: Role, last_listed: u32) -> Result<(), TxnError> {
+        let mut last = last_listed;
+        match role {
+            Role::Destination => last = last.saturating_add(SPARE_KEYSPACE_IDS).min(KEYSPACE_ID_MAX),
+            Role::Source => {
+                while last < KEYSPACE_ID_MAX && self.is_deleted(last + 1).await? {
+                    last += 1;
+                }
+            }
+        }
+        self.last_keyspace = Some(last);
+        Ok(())
+    }
+
+    /// A deleted keyspace is no longer listed, but the cluster refuses to read it.
+    async fn is_deleted(&self, id: u32) -> Result<bool, TxnError> {
+        let mut transaction = self.client.begin(TxnOptions::default()).await?;
+        match transaction.scan(Scope::span(Scope::TRANSACTIONAL, id), 1).await {
+            Ok(_) => Ok(false),
+            // TiKV's protocol has no code for this.
+            Err(error) if error.to_string().contains(&format!("(ID {id}) has been deleted")) => Ok(true),
+            Err(error) => Err(error),
+        }
     }
 
     pub(super) fn space(&self) -> Space {
@@ -66,7 +95,6 @@ impl Side {
     /// The part of a span that belongs to keyspaces, and that this side sees only because it uses API version 1.
     pub(super) fn reserved_part(&self, kind: KeyKind, span: &Span) -> Option<Span> {
         let last = self.last_keyspace.filter(|_| self.keyspace.is_none() && kind == KeyKind::Transactional)?;
-        let last = last.saturating_add(SPARE_KEYSPACE_IDS).min(KEYSPACE_ID_MAX);
         let [first, last] = [0, last].map(|id| Scope::span(Scope::TRANSACTIONAL, id));
         Span::new(first.start, last.end).intersect(span)
     }

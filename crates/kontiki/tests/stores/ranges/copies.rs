@@ -220,3 +220,16 @@ async fn a_copy_that_fills_its_destination_can_be_resumed() {
     new.terminal.until(&import, |report| report["verified"] == true && report["keys"] == 3).await;
     assert!(state(&small, None).await == state(&old.client, None).await);
 }
+
+#[tokio::test]
+async fn a_key_that_only_looks_like_one_of_a_keyspace_is_never_left_out() {
+    let (old, new) = two_clusters().await;
+    commit(&keyspace(&old, "gone").await, &[("order", "hidden")]).await;
+    old.terminal.text("keyspace delete gone").await;
+    commit(&old.client, &[("a", "1"), ("x\0hash", "2")]).await;
+    let export = format!("export --txn --to {}", new.terminal.endpoints);
+    old.terminal.refuses(&export, "reserved for keyspaces").await;
+    let files = keyspace(&new, "files").await;
+    assert_eq!(old.terminal.json(&format!("{export} --tikv-keyspace files")).await["keys"], 2);
+    assert!(state(&files, None).await.unwrap().ends_with("hash=2"));
+}

@@ -55,19 +55,23 @@ pub async fn run(
         Direction::Export => (own, other),
     };
 
-    let source_side = side(&source, Role::Source, args, patience).await?;
     let destination_side = side(&destination, Role::Destination, args, patience).await?;
     let snapshot = Snapshot::take(&source, args.txn, patience).await?;
-    let copy = KeyCopy {
-        source: source_side,
-        destination: destination_side,
-        kinds,
-        span,
-        snapshot: snapshot.at,
-        host: Host::real(),
-        observer: Arc::new(ProgressLine::default()),
+    let at = snapshot.at;
+    let work = async {
+        let copy = KeyCopy {
+            // After the snapshot, so that the source lists every keyspace that has keys in it.
+            source: side(&source, Role::Source, args, patience).await?,
+            destination: destination_side,
+            kinds,
+            span,
+            snapshot: at,
+            host: Host::real(),
+            observer: Arc::new(ProgressLine::default()),
+        };
+        copy_and_verify(&copy, args).await
     };
-    let report = snapshot.protecting(copy_and_verify(&copy, args)).await?;
+    let report = snapshot.protecting(work).await?;
     Ok(report.answer())
 }
 
@@ -123,8 +127,11 @@ async fn side(cluster: &Arc<TikvCluster>, role: Role, args: &CopyArgs, patience:
             "the {role} cluster holds transactional keys, so it cannot be used with --raw: pass --txn instead"
         )));
     }
-    if args.txn && cluster.keyspace().is_none() {
-        side.last_keyspace = retrying(patience, async || cluster.last_keyspace().await).await.map_err(failed)?;
+    if args.txn
+        && cluster.keyspace().is_none()
+        && let Some(last) = retrying(patience, async || cluster.last_keyspace().await).await.map_err(failed)?
+    {
+        side.reserve_keyspaces(role, last).await.map_err(|error| copy_failed(&role.failed(error), false))?;
     }
     Ok(side)
 }
