@@ -86,7 +86,7 @@ check_simulation_embed() {
 }
 
 # Each lesson fails with the planted bugs that it names, and random seeds find the bugs that are noticed soonest.
-# docs/internals/planted-bugs.md lists them all.
+# crates/sim/tests/planted-bugs.md lists them all.
 check_planted_bugs() {
     local bugs=2,4,8,10,21,22,23,25,29,30,34,37,39,53,82,83,85,86,87,88,89,90,91,92,93,94,100,101,110,111,112
     bugs+=,120,121,122,123,124,125,126,130,131,132,133,134,140,141,142,143,144,150,151,152,153

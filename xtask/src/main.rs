@@ -23,7 +23,7 @@ tasks:
   modules [--check]   build the playground's WebAssembly modules; --check only compares
   mutants CRATE... [flags]
                       run cargo-mutants, which lists the changes that no test notices (docs/internals/testing.md)
-  reference [--check] write docs/reference and docs/internals/planted-bugs.md from the code; --check only compares
+  reference [--check] write docs/reference and crates/sim/tests/planted-bugs.md from the code; --check only compares
   faults [flags]      break the disks under real members and report what was lost (docs/internals/disk-faults.md); needs root
 ";
 

@@ -44,7 +44,7 @@ mod switch {
 pub use switch::{plant, planted};
 
 /// The planted bugs of this crate. `cargo xtask reference` copies their doc comments to
-/// `docs/internals/planted-bugs.md`.
+/// `crates/sim/tests/planted-bugs.md`.
 pub(crate) mod bug {
     // Described in `kontiki-log`.
     pub const FAILED_SYNC_REPEATED: u8 = 46;

@@ -1,5 +1,5 @@
 //! The planted bugs of this crate. `cargo xtask reference` copies their doc comments to
-//! `docs/internals/planted-bugs.md`.
+//! `crates/sim/tests/planted-bugs.md`.
 
 pub use kontiki_raft::planted::planted;
 

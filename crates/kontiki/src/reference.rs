@@ -1,4 +1,4 @@
-//! Generates `docs/reference/` and `docs/internals/planted-bugs.md` from the code.
+//! Generates `docs/reference/` and `crates/sim/tests/planted-bugs.md` from the code.
 //!
 //! Each page has a test that compares the page in the repository with what the code yields. `cargo xtask reference`
 //! runs the same tests and makes them write the pages instead. The prose of a page is in `reference/templates/`, where

@@ -6,7 +6,7 @@ pub use kontiki_checksummed_file::planted::plant;
 pub use kontiki_checksummed_file::planted::planted;
 
 /// The planted bugs of this crate. `cargo xtask reference` copies their doc comments to
-/// `docs/internals/planted-bugs.md`.
+/// `crates/sim/tests/planted-bugs.md`.
 pub(crate) mod bug {
     /// A snapshot omits the leases. Keys remain attached to leases that the receiver does not have, so the receiver
     /// rejects commands that the other members apply.

@@ -1,5 +1,5 @@
 //! The planted bugs of this crate. `cargo xtask reference` copies their doc comments to
-//! `docs/internals/planted-bugs.md`.
+//! `crates/sim/tests/planted-bugs.md`.
 
 /// The directory is not synced after a rename, so a power failure loses a new log segment or a received snapshot.
 ///

@@ -1,6 +1,6 @@
 //! Planted bugs: known bugs of other systems, built in on purpose to see whether the tests find them.
 //!
-//! A test that never fails proves little. Each bug in `docs/internals/planted-bugs.md` therefore has a number, a name
+//! A test that never fails proves little. Each bug in `crates/sim/tests/planted-bugs.md` therefore has a number, a name
 //! in the module `bug`, and a place in the code that checks `planted(bug::NAME)` and then breaks one rule. Only one bug
 //! is active at a time. The environment (`KONTIKI_PLANTED=13`) or `plant` selects it, and only for the current thread,
 //! so simulations of different bugs can run at the same time.
@@ -48,7 +48,7 @@ mod switch {
 pub use switch::{plant, planted};
 
 /// The planted bugs of this crate. `cargo xtask reference` copies their doc comments to
-/// `docs/internals/planted-bugs.md`.
+/// `crates/sim/tests/planted-bugs.md`.
 pub(crate) mod bug {
     /// A member sends its vote before the vote is durable. After a crash, it votes again in the same term.
     ///

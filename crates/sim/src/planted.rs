@@ -1,6 +1,6 @@
 //! The bugs that can be planted, and the profile with which the simulator finds each of them soonest.
 //!
-//! `docs/internals/planted-bugs.md` describes the bugs and the other tests that find them.
+//! `crates/sim/tests/planted-bugs.md` describes the bugs and the other tests that find them.
 
 /// A bug that the simulator should find.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,5 +1,5 @@
 //! The planted bugs of this crate. `cargo xtask reference` copies their doc comments to
-//! `docs/internals/planted-bugs.md`.
+//! `crates/sim/tests/planted-bugs.md`.
 
 // Described in `kontiki-log`.
 pub const DIRECTORY_NOT_SYNCED: u8 = 32;

@@ -3,7 +3,7 @@
 
 use kontiki_raft::planted::planted;
 
-// Planted bugs. `cargo xtask reference` copies their doc comments to `docs/internals/planted-bugs.md`.
+// Planted bugs. `cargo xtask reference` copies their doc comments to `crates/sim/tests/planted-bugs.md`.
 
 /// A connection stays open although its ping gets no response.
 ///

@@ -152,5 +152,5 @@ fn list() -> String {
 
 #[test]
 fn the_page_lists_every_planted_bug() {
-    page::finish("docs/internals/planted-bugs.md", &page::fill(TEMPLATE, |_| list()));
+    page::finish("crates/sim/tests/planted-bugs.md", &page::fill(TEMPLATE, |_| list()));
 }

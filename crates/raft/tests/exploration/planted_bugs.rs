@@ -1,5 +1,5 @@
 //! Plants bugs in the core, one at a time. A scenario must find each within the depth of its ordinary run, and through
-//! the expected property. `docs/internals/planted-bugs.md` describes the bugs.
+//! the expected property. `crates/sim/tests/planted-bugs.md` describes the bugs.
 
 use kontiki_raft::planted::plant;
 
