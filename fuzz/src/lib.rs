@@ -1,4 +1,4 @@
-//! The fuzz targets. `docs/internals/fuzzing.md` explains how to run them and how to add one.
+//! The fuzz targets. `docs/internals/testing.md` explains how to run them and how to add one.
 //!
 //! Each public module is one target. Its `check` passes an input to the production parsers and panics if they
 //! misbehave, and its `seeds` builds valid inputs with the production encoders.

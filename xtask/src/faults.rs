@@ -1,7 +1,7 @@
 //! `cargo xtask faults`: breaks the disks under real members and tells whether anything was lost.
 //!
 //! Needs root, since it mounts. It runs itself again in a mount namespace and a process namespace of its own: whatever ends
-//! it, the mounts and processes that it made end with it. `docs/internals/disk-faults.md` lists the scenarios.
+//! it, the mounts and processes that it made end with it. `docs/internals/testing.md` lists the scenarios.
 
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};

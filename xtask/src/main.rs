@@ -24,7 +24,7 @@ tasks:
   mutants CRATE... [flags]
                       run cargo-mutants, which lists the changes that no test notices (docs/internals/testing.md)
   reference [--check] write docs/reference and crates/sim/tests/planted-bugs.md from the code; --check only compares
-  faults [flags]      break the disks under real members and report what was lost (docs/internals/disk-faults.md); needs root
+  faults [flags]      break the disks under real members and report what was lost (docs/internals/testing.md); needs root
 ";
 
 /// The crates that `mutants` covers by default.

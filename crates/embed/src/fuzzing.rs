@@ -1,4 +1,4 @@
-//! Entry points to the private parsers, for the fuzz targets (`docs/internals/fuzzing.md`).
+//! Entry points to the private parsers, for the fuzz targets (`docs/internals/testing.md`).
 
 use std::io::Read;
 use std::sync::Arc;

@@ -10,7 +10,7 @@
 //! fingerprints, and a whole path for each open state; and it needs 45 crates, among them a web server, which take
 //! longer to build than the search takes in CI. The part that is needed is `exploration/search.rs`.
 //!
-//! `docs/internals/exploration.md` describes the scenarios, and the environment variables that ask for deeper runs.
+//! `docs/internals/testing.md` describes the scenarios, and the environment variables that ask for deeper runs.
 
 #[path = "exploration/disk.rs"]
 mod disk;

@@ -1,4 +1,4 @@
-//! An entry point to the private HTTP/2 filters, for the fuzz targets (`docs/internals/fuzzing.md`).
+//! An entry point to the private HTTP/2 filters, for the fuzz targets (`docs/internals/testing.md`).
 
 use std::sync::Arc;
 use std::time::Duration;
