@@ -353,7 +353,7 @@ async fn a_held_level_outlives_the_members_that_ran_the_earlier_release() {
     let second = site.try_start::<Appended>(2, true).await.unwrap();
     assert_eq!(execute(&second, Appended::Deposit(1)).await, Ok(1));
     let group = second.group(GROUP);
-    soon(group.retry(|| group.remove_member(NodeId(1)))).await.unwrap();
+    soon(group.retry(|| group.remove(NodeId(1)))).await.unwrap();
     first.shutdown().await.unwrap();
     let alone: Node<Account<Appended>> = site.replace(second, true).await;
     let (reason, _) = refusal(execute(&alone, Appended::Bonus).await);

@@ -70,7 +70,7 @@ pub struct LevelOptions {
     pub is_held: bool,
     /// Compares the [`Level::application`] parts. Without it, they are ignored.
     pub application: Option<Arc<dyn Application>>,
-    /// Called for each new description of a peer, until the cluster has committed a format.
+    /// Called for each new description of a member, until the cluster has committed a format.
     pub learn: Option<LearnApplication>,
     /// The clock whose time of day this member tells its peers. It must also be the engine's clock.
     pub clock: Option<Arc<dyn Clock>>,

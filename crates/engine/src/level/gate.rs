@@ -32,6 +32,10 @@ struct Peer {
     /// When the current connection was opened. Answers to earlier questions may be from another process.
     connected_at: Duration,
     is_connected: bool,
+    /// True if the peer has never answered, although it was connected for a whole timeout.
+    is_silent: bool,
+    /// True if this process has yet to learn from the application in the answer.
+    has_news: bool,
     /// True if the peer may be sent more than questions and answers.
     is_admitted: bool,
     /// True if a frame for the peer was withheld since the last question.
@@ -195,14 +199,17 @@ impl Gate {
         let now = self.pass_time(now);
         let peer = self.peers.entry(from).or_default();
         let is_first_question = message.answer.is_none();
-        let mut newly_supported = None;
         if let Some((question, announcement)) = message.answer
             && question.boot == self.boot
             && question.asked_at < now
             && peer.answer_since(question.asked_at).is_none()
         {
             let is_new = peer.answer.as_ref().is_none_or(|(_, known)| known.supported != announcement.supported);
-            newly_supported = is_new.then(|| announcement.supported.clone());
+            if is_new && let Some(change) = self.order.conflict(&self.own.supported, &announcement.supported) {
+                tracing::error!(peer = from.0, change, "a peer runs an incompatible application, and is sent no data");
+            }
+            peer.has_news |= is_new;
+            peer.is_silent = false;
             peer.is_connected |= question.asked_at >= peer.connected_at;
             peer.answer = Some((question.asked_at, announcement));
             peer.answered_at = now;
@@ -215,19 +222,29 @@ impl Gate {
                 peer.ask_again(now);
             }
         }
-        if let Some(supported) = newly_supported {
-            self.compare_applications(from, &supported);
-        }
         self.review_admission(from);
     }
 
-    fn compare_applications(&mut self, peer: NodeId, theirs: &Level) {
-        if let Some(change) = self.order.conflict(&self.own.supported, theirs) {
-            tracing::error!(peer = peer.0, change, "a peer runs an incompatible application, and is sent no data");
-        } else if self.own.record.committed.application.is_empty()
-            && let Some(learned) = self.learn.as_mut().and_then(|learn| learn(&theirs.application))
-        {
-            self.own.supported.application = learned;
+    /// Shows the application what the members have announced. A stranger must not restrict what this process may write.
+    fn learn_from_members(&mut self) {
+        let Some(learn) = self.learn.as_mut().filter(|_| self.own.record.committed.application.is_empty()) else {
+            return;
+        };
+        let mut has_learned = false;
+        for (id, peer) in self.peers.iter_mut().filter(|(_, peer)| peer.has_news) {
+            let Some((_, answer)) = &peer.answer else { continue };
+            if self.own.members.binary_search(id).is_err() && answer.members.binary_search(&self.id).is_err() {
+                continue;
+            }
+            peer.has_news = false;
+            if self.order.conflict(&self.own.supported, &answer.supported).is_none()
+                && let Some(learned) = learn(&answer.supported.application)
+            {
+                self.own.supported.application = learned;
+                has_learned = true;
+            }
+        }
+        if has_learned {
             self.refresh();
         }
     }
@@ -272,7 +289,12 @@ impl Gate {
         if self.own.supported.number == 0 {
             return Ok(Vec::new());
         }
+        self.learn_from_members();
         let now = self.pass_time(now);
+        // This outlasts the connection, so that nobody waits for the peer's answer again after each of its restarts.
+        for peer in self.peers.values_mut().filter(|peer| peer.is_connected && peer.answer.is_none()) {
+            peer.is_silent |= now.saturating_sub(peer.connected_at) > self.timeout;
+        }
         let mut record = self.next_record()?;
         if record != self.own.record {
             self.set_members(current_members());
@@ -436,7 +458,7 @@ impl Gate {
             let Some(peer) = self.peers.get(&id).filter(|_| id != self.id) else { return own.clone() };
             let is_silent = peer.current().is_none() && self.now.saturating_sub(peer.connected_at) > self.timeout;
             let support = match &peer.answer {
-                _ if peer.is_connected && is_silent => Support::Silent,
+                _ if peer.is_connected && (is_silent || peer.is_silent) => Support::Silent,
                 Some((_, announcement)) => announced(announcement),
                 None => Support::Unknown,
             };
