@@ -43,8 +43,8 @@ pub enum RecoveryError {
     Refused { store: StoreId, reason: String },
     #[error("store {0} is responding, so it is not lost: remove it from the list of lost stores")]
     NotLost(StoreId),
-    #[error("store {0} is responding again, but an earlier run has already begun to recover without it")]
-    ReturnedTooLate(StoreId),
+    #[error("store {0} is responding, so it is not lost, but an earlier recovery has not finished")]
+    RespondsDuringRecovery(StoreId),
     #[error("store {store} is not lost: this command cannot reach it, but store {peer} is connected to it")]
     StillConnected { store: StoreId, peer: StoreId },
     #[error("store {store} is not responding: {cause}")]
@@ -72,9 +72,9 @@ impl RecoveryError {
                 "If access control is enabled, use a certificate with the `steer` permission. If the store runs an \
                  earlier release, upgrade it.",
             ),
-            RecoveryError::ReturnedTooLate(_) => Some(
-                "Stop all stores that were declared lost, keep copies of their data directories, and run the same \
-                 command again. The recovered ranges serve no requests until it has finished.",
+            RecoveryError::RespondsDuringRecovery(_) => Some(
+                "If the earlier run declared this store lost too, stop it, keep a copy of its data directory, and run \
+                 the same command again. Otherwise remove it from the list of lost stores.",
             ),
             RecoveryError::StillConnected { .. } => Some(
                 "Remove it from the list of lost stores, and run this command from a machine that can reach it. If its \
@@ -340,7 +340,7 @@ impl Recovery<'_> {
         // Advising to keep a store that has returned would leave the forced ranges blocked.
         let has_begun = answers.iter().flatten().flatten().any(|survey| !survey.forced.is_empty());
         if let Some(Err(RecoveryError::NotLost(store))) = answers.iter().find(|answer| has_begun && answer.is_err()) {
-            return Err(RecoveryError::ReturnedTooLate(*store));
+            return Err(RecoveryError::RespondsDuringRecovery(*store));
         }
         let surveys: Vec<Survey> = answers.into_iter().filter_map(Result::transpose).collect::<Result<_, _>>()?;
 

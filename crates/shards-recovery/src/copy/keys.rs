@@ -1,6 +1,8 @@
 //! Where the copied keys are in each cluster.
 
+use std::collections::BTreeSet;
 use std::fmt;
+use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use kontiki_shards::{Client, Error, Scope, Space, Span, TxnError, TxnOptions};
@@ -34,8 +36,8 @@ pub struct Side {
     keyspace: Option<u32>,
     /// False for a TiKV cluster whose raw keys cannot have a TTL.
     pub has_ttls: bool,
-    /// The highest ID whose keys count as those of a keyspace. `None` if the cluster cannot have keyspaces.
-    last_keyspace: Option<u32>,
+    /// The IDs whose keys count as those of keyspaces, in order.
+    reserved: Vec<RangeInclusive<u32>>,
 }
 
 impl Side {
@@ -44,29 +46,36 @@ impl Side {
             Some(id) => client.with_keyspace(id)?,
             None => client,
         };
-        Ok(Side { client, keyspace, has_ttls: true, last_keyspace: None })
+        Ok(Side { client, keyspace, has_ttls: true, reserved: Vec::new() })
     }
 
-    /// Keeps a side with API version 1 away from the keys of keyspaces, of which the cluster lists those up to `last_listed`.
-    /// In a source, all later keys are the application's own, however much they look like those of a keyspace.
-    pub async fn reserve_keyspaces(&mut self, role: Role, last_listed: u32) -> Result<(), TxnError> {
-        let mut last = last_listed;
-        match role {
-            Role::Destination => last = last.saturating_add(SPARE_KEYSPACE_IDS).min(KEYSPACE_ID_MAX),
-            Role::Source => {
-                while last < KEYSPACE_ID_MAX && self.is_deleted(last + 1).await? {
-                    last += 1;
+    /// Keeps a side with API version 1 away from the keys of keyspaces. In a source, all other keys are the application's
+    /// own, however much they look like those of a keyspace.
+    pub async fn reserve_keyspaces(&mut self, role: Role, mut listed: BTreeSet<u32>) -> Result<(), TxnError> {
+        if role == Role::Destination {
+            let up_to = |last: &u32| 0..=last.saturating_add(SPARE_KEYSPACE_IDS).min(KEYSPACE_ID_MAX);
+            self.reserved = Vec::from_iter(listed.last().map(up_to));
+            return Ok(());
+        }
+        // IDs are assigned in order, apart from a gap after each forced recovery. So the deleted ones adjoin listed ones.
+        let mut unexplored = Vec::from_iter(listed.iter().copied());
+        while let Some(id) = unexplored.pop() {
+            for neighbor in [id.saturating_sub(1), id.saturating_add(1).min(KEYSPACE_ID_MAX)] {
+                if !listed.contains(&neighbor) && self.is_deleted(neighbor).await? {
+                    listed.insert(neighbor);
+                    unexplored.push(neighbor);
                 }
             }
         }
-        self.last_keyspace = Some(last);
+        let ids = Vec::from_iter(listed);
+        self.reserved = ids.chunk_by(|id, next| id + 1 == *next).map(|run| run[0]..=run[run.len() - 1]).collect();
         Ok(())
     }
 
-    /// A deleted keyspace is no longer listed, but the cluster refuses to read it.
+    /// A keyspace whose grace period has expired is no longer listed, but the cluster refuses to read it.
     async fn is_deleted(&self, id: u32) -> Result<bool, TxnError> {
         let mut transaction = self.client.begin(TxnOptions::default()).await?;
-        match transaction.scan(Scope::span(Scope::TRANSACTIONAL, id), 1).await {
+        match transaction.scan(Span::only(&Scope::span(Scope::TRANSACTIONAL, id).start), 1).await {
             Ok(_) => Ok(false),
             // TiKV's protocol has no code for this.
             Err(error) if error.to_string().contains(&format!("(ID {id}) has been deleted")) => Ok(true),
@@ -92,18 +101,29 @@ impl Side {
         [&self.all(kind).start[..], key].concat().into()
     }
 
-    /// The part of a span that belongs to keyspaces, and that this side sees only because it uses API version 1.
-    pub(super) fn reserved_part(&self, kind: KeyKind, span: &Span) -> Option<Span> {
-        let last = self.last_keyspace.filter(|_| self.keyspace.is_none() && kind == KeyKind::Transactional)?;
-        let [first, last] = [0, last].map(|id| Scope::span(Scope::TRANSACTIONAL, id));
-        Span::new(first.start, last.end).intersect(span)
+    /// The parts of a span that belong to keyspaces, and that this side sees only because it uses API version 1.
+    pub(super) fn reserved_parts(&self, kind: KeyKind, span: &Span) -> Vec<Span> {
+        let keys = |ids: &RangeInclusive<u32>| {
+            Span::new(
+                Scope::span(Scope::TRANSACTIONAL, *ids.start()).start,
+                Scope::span(Scope::TRANSACTIONAL, *ids.end()).end,
+            )
+        };
+        let reserved = self.reserved.iter().filter(|_| kind == KeyKind::Transactional);
+        reserved.filter_map(|ids| keys(ids).intersect(span)).collect()
     }
 
     /// The other parts of the span.
     pub(super) fn own_parts(&self, kind: KeyKind, span: Span) -> Vec<Span> {
-        let Some(reserved) = self.reserved_part(kind, &span) else { return vec![span] };
-        let parts = [Span::new(span.start, reserved.start), Span::new(reserved.end, span.end)];
-        parts.into_iter().filter(|part| !part.is_empty()).collect()
+        let mut parts = Vec::new();
+        let mut start = span.start.clone();
+        for reserved in self.reserved_parts(kind, &span) {
+            parts.push(Span::new(start, reserved.start));
+            start = reserved.end;
+        }
+        parts.push(Span::new(start, span.end));
+        parts.retain(|part| !part.is_empty());
+        parts
     }
 
     /// Divides a span at the bounds of ranges. The parts cover the span, whatever the ranges do meanwhile.

@@ -61,7 +61,7 @@ impl KeyCopy {
         for kind in self.kinds.iter().copied() {
             let selected = self.source.own_parts(kind, self.span.clone());
             source_has_keys |= self.first_key(Role::Source, kind, selected.clone()).await?.is_some();
-            let clashing = selected.iter().filter_map(|part| self.destination.reserved_part(kind, part)).collect();
+            let clashing = selected.iter().flat_map(|part| self.destination.reserved_parts(kind, part)).collect();
             if let Some(key) = self.first_key(Role::Source, kind, clashing).await? {
                 return Err(CopyError::KeyOfKeyspace(key));
             }
@@ -93,9 +93,12 @@ impl KeyCopy {
     /// True if the source has selected keys that are left out because they belong to keyspaces.
     pub async fn omits_keys(&self) -> bool {
         let kind = KeyKind::Transactional;
-        let reserved = self.source.reserved_part(kind, &self.span).filter(|_| self.kinds.contains(&kind));
+        if !self.kinds.contains(&kind) {
+            return false;
+        }
+        let reserved = self.source.reserved_parts(kind, &self.span);
         // A keyspace that is being deleted cannot be read.
-        !matches!(self.first_key(Role::Source, kind, Vec::from_iter(reserved)).await, Ok(None))
+        !matches!(self.first_key(Role::Source, kind, reserved).await, Ok(None))
     }
 
     /// Makes the destination equal to the source. Returns the differences that it has corrected.
@@ -137,7 +140,7 @@ impl KeyCopy {
     async fn pass_over_kind(&self, kind: KeyKind, pass: Pass) -> Result<Tally, CopyError> {
         let mut parts = Vec::new();
         for span in self.destination.own_parts(kind, self.span.clone()) {
-            parts.extend(self.source.reserved_part(kind, &span));
+            parts.extend(self.source.reserved_parts(kind, &span));
             for span in self.source.own_parts(kind, span) {
                 parts.extend(self.source.divide(kind, &span).await.map_err(|error| Role::Source.failed(error))?);
             }
@@ -149,7 +152,7 @@ impl KeyCopy {
 
     async fn pass_over(&self, span: Span, kind: KeyKind, pass: Pass) -> Result<Tally, CopyError> {
         let mut source = self.reader(Role::Source, kind, span.clone());
-        if self.source.reserved_part(kind, &span).is_some() {
+        if !self.source.reserved_parts(kind, &span).is_empty() {
             source.skip_rest(); // the destination's keys here are all extra
         }
         let mut destination = self.reader(Role::Destination, kind, span);

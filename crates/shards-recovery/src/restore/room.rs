@@ -25,7 +25,8 @@ pub(super) fn check_stores(
     };
     let serving = status.stores.iter().filter(|store| store.info.state == StoreState::Serving);
     let stores = serving.clone().count() as u64;
-    for store in serving {
+    // The balancer moves nothing to a store that is nearly full, so only the present holders count.
+    for store in serving.filter(|store| own.iter().any(|range| range.descriptor.has(store.info.id))) {
         let Some(quota) = store.load.quota else { continue };
         // New keys land where the keyspace is now, and the balancer then spreads them over all stores.
         let at_first = part(added, bytes_on(Some(store.info.id)), bytes_on(None));

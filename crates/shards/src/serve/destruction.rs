@@ -99,7 +99,7 @@ impl Core {
             || services.iter().any(|service| service != HOLD_SERVICE)
         {
             Need::Promised
-        } else if is_followed || !services.is_empty() || policy.stores.values().any(|store| store.keep.is_some()) {
+        } else if is_followed || !services.is_empty() || policy.keep(table.stores.values()).is_some() {
             Need::WhileThereIsSpace
         } else {
             Need::Nobody

@@ -225,7 +225,8 @@ async fn a_copy_that_fills_its_destination_can_be_resumed() {
 async fn a_key_that_only_looks_like_one_of_a_keyspace_is_never_left_out() {
     let (old, new) = two_clusters().await;
     commit(&keyspace(&old, "gone").await, &[("order", "hidden")]).await;
-    old.terminal.text("keyspace delete gone").await;
+    old.terminal.text("keyspace delete gone --keep 0s").await;
+    old.terminal.until("keyspace list", |list| !list.to_string().contains("\"gone\"")).await;
     commit(&old.client, &[("a", "1"), ("x\0hash", "2")]).await;
     let export = format!("export --txn --to {}", new.terminal.endpoints);
     old.terminal.refuses(&export, "reserved for keyspaces").await;

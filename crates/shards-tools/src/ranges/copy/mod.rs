@@ -129,9 +129,9 @@ async fn side(cluster: &Arc<TikvCluster>, role: Role, args: &CopyArgs, patience:
     }
     if args.txn
         && cluster.keyspace().is_none()
-        && let Some(last) = retrying(patience, async || cluster.last_keyspace().await).await.map_err(failed)?
+        && let Some(listed) = retrying(patience, async || cluster.keyspace_ids().await).await.map_err(failed)?
     {
-        side.reserve_keyspaces(role, last).await.map_err(|error| copy_failed(&role.failed(error), false))?;
+        side.reserve_keyspaces(role, listed).await.map_err(|error| copy_failed(&role.failed(error), false))?;
     }
     Ok(side)
 }

@@ -1,5 +1,7 @@
 //! Finds the keyspaces of a cluster.
 
+use std::collections::BTreeSet;
+
 use kontiki_shards::Error;
 use kontiki_tikv_api::keyspacepb::{self as pb, KeyspaceState};
 use prost::Message;
@@ -24,17 +26,18 @@ impl TikvCluster {
         Ok(pb::KeyspaceMeta::decode(found).map_err(damaged)?.id)
     }
 
-    /// The highest ID of a keyspace, or `None` if the cluster cannot have keyspaces.
+    /// The IDs of the keyspaces, or `None` if the cluster cannot have keyspaces.
     ///
     /// # Errors
     /// If the cluster cannot be reached.
-    pub async fn last_keyspace(&self) -> Result<Option<u32>, Error> {
+    pub async fn keyspace_ids(&self) -> Result<Option<BTreeSet<u32>>, Error> {
         // PD lists the keyspace DEFAULT even if the stores use API version 1, where its prefix has no special meaning.
         if self.is_plain_version_1().await? {
             return Ok(None);
         }
-        let mut last: Option<u32> = None;
+        let mut ids = BTreeSet::<u32>::new();
         loop {
+            let last = ids.last().copied();
             let start_id = last.map_or(0, |last| last.saturating_add(1));
             let request = pb::GetAllKeyspacesRequest { header: self.header(), start_id, limit: KEYSPACES_PER_PAGE };
             let header_of = |it: &mut pb::GetAllKeyspacesResponse| it.header.take();
@@ -42,11 +45,10 @@ impl TikvCluster {
                 Err(CallError::Unimplemented(_)) => return Ok(None),
                 page => page?.keyspaces,
             };
-            let highest = page.iter().map(|keyspace| keyspace.id).max();
-            if highest <= last {
-                return Ok(last);
+            ids.extend(page.iter().map(|keyspace| keyspace.id));
+            if ids.last().copied() == last {
+                return Ok(Some(ids).filter(|ids| !ids.is_empty()));
             }
-            last = highest;
         }
     }
 
