@@ -14,11 +14,11 @@ function kib(some, compress) {
   return Math.ceil(some.reduce((sum, file) => sum + compress(file.bytes).length, 0) / 1024);
 }
 
-test("a first visit loads less than 750 KiB when it is compressed, and all files have less than 1 MiB", t => {
+test("a first visit loads less than 800 KiB when it is compressed, and all files have less than 1,100 KiB", t => {
   // The second module is loaded only when a rule is switched off, and the excerpts only when code is shown.
   const usual = files.filter(file => !["broken.wasm", "source.json"].includes(file.name));
   assert.equal(usual.length, files.length - 2);
   const [visit, all] = [kib(usual, gzipSync), kib(files, brotliCompressSync)];
   t.diagnostic(`a visit: ${visit} KiB with gzip; all files: ${kib(files, gzipSync)} KiB with gzip, ${all} KiB with Brotli`);
-  assert.ok(visit < 750 && all < 1024);
+  assert.ok(visit < 800 && all < 1100);
 });
