@@ -93,5 +93,6 @@ check_planted_bugs() {
     bugs+=,160,161,162,163,164,165,166,167,168,170,171,172,173,180,181
     simulate --profiles >/dev/null
     "$target/sim/examples/planted" --lessons crates/sim/tests/lessons
-    "$target/sim/examples/planted" --bugs "$bugs" --seconds 900
+    # The number of seeds is the limit, so that the result does not depend on the machine's speed.
+    "$target/sim/examples/planted" --bugs "$bugs" --seeds 150 --seconds 7200
 }
