@@ -37,6 +37,9 @@ REPEATS_MAX = 3
 ROUNDS = 4
 OPERATIONS = 50
 WARM_UP = 5
+# Under valgrind, the first reads of the state file look like waits for the disk. The member then hands up to 1,000 reads to other
+# threads (crates/server/src/shared/cold_reads.rs).
+COLD_READS = 1_100
 GROUPS = 50
 START_SECONDS = 120
 # A put that waits for a slow disk meets more timers.
@@ -185,6 +188,10 @@ def etcd_store(members: int, program: str, directory: Path) -> Measurements:
     # Rare heartbeats, because their number depends on how long a round takes.
     with running([[*command, "--heartbeat-interval=1000", "--election-timeout=5000"] for command in commands], directory, counted=True) as processes:
         load = eventually(lambda: EtcdLoad(clients))
+        for number in range(OPERATIONS):
+            load.scan(number)
+        for number in range(COLD_READS):
+            load.get(number % OPERATIONS)
         yield "get", processes.measure(load.get)
         if members == 1:
             yield "list", processes.measure(load.scan)
