@@ -11,7 +11,7 @@ use bytes::{Bytes, BytesMut};
 use kontiki_embed::typed::*;
 use kontiki_embed::{Inbox, Transport};
 use kontiki_sync::Mutex;
-use kontiki_transport::{decode, split_frame};
+use kontiki_transport::{Frame, decode, split_frame};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
@@ -377,7 +377,7 @@ impl Transport for Wire {
 
     fn send(&self, to: NodeId, message: Bytes) {
         let first = split_frame(&mut BytesMut::from(message.clone())).unwrap().unwrap();
-        let is_about_levels = decode(first).unwrap().group() == GroupId(u64::MAX);
+        let is_about_levels = matches!(decode(first).unwrap(), Frame::Forward { group: GroupId(u64::MAX), .. });
         let inbox = self.1.inboxes.lock().get(&to).cloned();
         if let Some(inbox) = inbox.filter(|_| !is_about_levels || self.1.carries_levels.load(SeqCst)) {
             inbox.receive(self.0, message).unwrap();
