@@ -225,7 +225,7 @@ impl Gate {
         self.review_admission(from);
     }
 
-    /// Shows the application what the members have announced. A stranger must not restrict what this process may write.
+    /// Shows the application what the members have announced. A non-member must not restrict what this process writes.
     fn learn_from_members(&mut self) {
         let Some(learn) = self.learn.as_mut().filter(|_| self.own.record.committed.application.is_empty()) else {
             return;
