@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::schema::{Comparison, Schema};
 
-const ADVICE: &str = "Only a new variant at the end of an enum and a new name are compatible changes. Undo the change, or \
+const ADVICE: &str = "The only compatible change of structure is a new variant at the end of an enum. Undo the change, or \
                       keep the old type and raise StateMachine::VERSION";
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -29,11 +29,6 @@ pub fn version_of(description: &Bytes) -> Option<u16> {
 pub fn baseline_of(announced: &Bytes) -> Option<Bytes> {
     let baseline = Description::decode_baseline(announced).or_else(|| Description::decode(announced))?;
     Some(Typed.written(&baseline.encode()))
-}
-
-/// Names a variant of the commands that has another name in an earlier release.
-pub fn renamed(description: &Bytes, earlier: &Bytes) -> Option<String> {
-    Description::decode(description)?.read_by(&Description::decode(earlier)?)?.renamed
 }
 
 /// Whether a release writes something that the `agreed` format lacks.

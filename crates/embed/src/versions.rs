@@ -25,8 +25,6 @@ pub struct Described {
     pub version_of: fn(&Bytes) -> Option<u16>,
     /// The [baseline](History::baseline) in what a member announces.
     pub baseline_of: fn(&Bytes) -> Option<Bytes>,
-    /// Names a variant whose name differs between two descriptions.
-    pub renamed: fn(&Bytes, &Bytes) -> Option<String>,
 }
 
 /// What this node knows about the versions in its cluster.
@@ -102,21 +100,12 @@ pub fn check(disk: &dyn Disk, dir: &Path, level: &LevelRecord, described: &Descr
             path.display()
         )),
     })?;
-    let Described { description, application, renamed, .. } = described;
+    let Described { description, application, .. } = described;
     let promised = &level.promised.application;
     let is_too_old = !promised.is_empty() && !application.covers(description, promised);
     let conflict = history.releases.iter().find_map(|release| application.conflict(description, release));
     match conflict.or_else(|| is_too_old.then(|| application.explain(description, promised))) {
-        None => {
-            // The bytes cannot show whether a variant has only a new name, or has been replaced by another one.
-            if let Some(change) = history.releases.iter().find_map(|release| renamed(description, release)) {
-                tracing::warn!(
-                    change,
-                    "a command variant has a new name, and earlier commands are read as this variant"
-                );
-            }
-            Ok(history)
-        }
+        None => Ok(history),
         Some(problem) => Err(StartError::Settings(format!(
             "this release of the application cannot use the data in {}, which has not been changed: {problem}",
             dir.display()

@@ -11,8 +11,6 @@ pub struct Comparison {
     pub conflict: Option<String>,
     /// The variants at the end of this type's enums that the other release lacks.
     pub missing: Vec<MissingVariant>,
-    /// The first variant that has none of its names from the other release.
-    pub renamed: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,10 +54,16 @@ fn first_moved(own: &[Part], other: &[Part], kind: &str, path: &str) -> Option<S
     })
 }
 
-fn first_renamed(own: &[Part], other: &[Part], enum_name: &str) -> Option<String> {
-    let is_renamed = |(own, other): &(&Part, &Part)| !own.names.iter().any(|name| other.names.contains(name));
-    let (own, other) = own.iter().zip(other).find(is_renamed)?;
-    Some(format!("`{enum_name}::{}` was `{}`", own.names.first()?, other.names.first()?))
+/// The first variant that has none of its names from `other`. The bytes cannot show whether it is the same variant, so only an
+/// alias counts as proof.
+fn first_replaced(own: &[Part], other: &[Part], enum_name: &str) -> Option<String> {
+    let is_replaced = |(own, other): &(&Part, &Part)| !own.names.iter().any(|name| other.names.contains(name));
+    let (own, other) = own.iter().zip(other).find(is_replaced)?;
+    let (name, former) = (own.names.first()?, other.names.first()?);
+    Some(format!(
+        "`{enum_name}::{name}` has the position of `{former}`; if the variant was only renamed, give it its other name \
+         with `#[serde(alias = \"...\")]`"
+    ))
 }
 
 impl Schema {
@@ -89,8 +93,8 @@ impl Schema {
                     visit_parts(own, theirs, &path, ".");
                 }
                 (Node::Enum { name, variants }, Node::Enum { variants: theirs, .. }) => {
-                    comparison.conflict = first_moved(variants, theirs, "variant", name);
-                    comparison.renamed = comparison.renamed.or_else(|| first_renamed(variants, theirs, name));
+                    comparison.conflict = first_moved(variants, theirs, "variant", name)
+                        .or_else(|| first_replaced(variants, theirs, name));
                     visit_parts(variants, theirs, name, "::");
                     for (index, variant) in (0..).zip(variants).skip(theirs.len()) {
                         let names = variant.names.clone();

@@ -45,6 +45,15 @@ fn an_inserted_or_removed_variant_is_named() {
 }
 
 #[test]
+fn a_variant_that_replaces_another_with_the_same_fields_is_named() {
+    #[derive(Deserialize)]
+    enum Replaced {
+        Withdraw(i64),
+    }
+    assert!(conflict::<Replaced, Order>().starts_with("`Replaced::Withdraw` has the position of `Deposit`"));
+}
+
+#[test]
 fn swapped_fields_of_the_same_type_are_named() {
     #[derive(Deserialize)]
     enum Swapped {
@@ -94,6 +103,7 @@ fn changes_that_keep_the_bytes_are_compatible() {
     enum Renamed {
         #[serde(alias = "Deposit", alias = "Add")]
         Credit(Cents),
+        #[serde(alias = "Move")]
         Transfer {
             source: NonZeroU32,
             #[serde(alias = "to")]
@@ -103,8 +113,6 @@ fn changes_that_keep_the_bytes_are_compatible() {
     }
     assert_same::<Renamed, Order>();
     assert_same::<Order, Renamed>();
-    assert_eq!(compare::<Renamed, Order>().renamed.unwrap(), "`Renamed::Transfer` was `Move`");
-    assert_eq!(compare::<Order, Order>().renamed, None);
     assert_same::<HashMap<u8, u16>, Vec<(u8, u16)>>();
     assert_same::<HashSet<u8>, bytes::Bytes>();
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::batch::Failure;
-use crate::description::{Description, Typed, baseline_of, renamed, version_of};
+use crate::description::{Description, Typed, baseline_of, version_of};
 use crate::encoding::Versioned;
 use crate::panics::{Panic, catch};
 use crate::schema::Schema;
@@ -20,7 +20,7 @@ pub fn describe<M: StateMachine>() -> Described {
     commands.insert(M::VERSION, trace::<M::Command>());
     let description =
         Description { version: M::VERSION, commands, output: trace::<M::Output>(), error: trace::<M::Error>() };
-    Described { description: description.encode(), application: Arc::new(Typed), version_of, baseline_of, renamed }
+    Described { description: description.encode(), application: Arc::new(Typed), version_of, baseline_of }
 }
 
 /// The other versions whose commands `convert` tries to decode, each with the type that it decodes.
