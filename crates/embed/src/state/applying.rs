@@ -132,7 +132,7 @@ impl<M: BatchMachine> State<M> {
 
     /// See [`Sessions::last`].
     #[cfg(feature = "serde")]
-    pub fn last_in_session(&self, session: u64, serial: u64) -> Option<(u32, Bytes)> {
+    pub fn last_in_session(&self, session: u64, serial: u64) -> Option<crate::sessions::Executed> {
         self.books.as_ref()?.sessions.last(session, serial)
     }
 

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use crate::call_error::CallError;
 use crate::calls::sessions::check_serial;
 use crate::entry::{Condition, Request};
-use crate::sessions::{CANCELLED_RESULT, SessionId};
+use crate::sessions::{CANCELLED_RESULT, Executed, SessionId};
 use crate::state::State;
 use crate::typed::erased::Erased;
 use crate::typed::group::{Group, timed};
@@ -18,6 +18,7 @@ use crate::typed::reply::{
     with_own_version,
 };
 use crate::typed::retry::after_attempt;
+use crate::typed::subscription::logged_command;
 
 /// Executes commands one at a time, each at most once however often you retry it. Created by [`Group::open_session`].
 ///
@@ -39,7 +40,8 @@ pub struct Session<M> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Attempts {
     Equal,
-    Different,
+    /// They have differed, or were made by another process.
+    Unknown,
 }
 
 impl<M> fmt::Debug for Session<M> {
@@ -96,7 +98,7 @@ impl<M: StateMachine> Session<M> {
             }
             let checksum = crc32c::crc32c(&command.bytes);
             self.sent = Some(checksum).filter(|_| !is_retry || self.sent == Some(checksum));
-            let attempts = if self.sent.is_some() { Attempts::Equal } else { Attempts::Different };
+            let attempts = if self.sent.is_some() { Attempts::Equal } else { Attempts::Unknown };
             match self.group.send_once(self.id, self.serial, command, attempts).await {
                 Ok(result) => {
                     self.is_unresolved = false;
@@ -159,12 +161,14 @@ impl<M: StateMachine> Group<M> {
     /// commands from 1, and moves to the next number only when it knows the outcome. A retry returns the original result.
     ///
     /// A number must never stand for two commands. To give up on one, call [`Group::resolve`] and take the next number.
-    /// That mistake is reported as [`CallError::AlreadyExecuted`], but only among commands of one [`StateMachine::VERSION`].
+    /// That mistake is reported as [`CallError::AlreadyExecuted`]. So is a retry that cannot be compared, because another
+    /// [`StateMachine::VERSION`] has executed the command and the [retained log](crate::Limits::retained_entries) of this
+    /// member no longer has it. `resolve` then returns the original result.
     ///
     /// # Errors
     /// Same as [`Session::propose`]. An error says nothing about the client's earlier attempts.
     pub async fn propose_once(&self, session: SessionId, serial: u64, command: M::Command) -> ProposeResult<M> {
-        decode_result::<M>(&self.send_once(session, serial, &Encoded::new(command)?, Attempts::Equal).await?)
+        decode_result::<M>(&self.send_once(session, serial, &Encoded::new(command)?, Attempts::Unknown).await?)
     }
 
     /// [`Session::resolve`] for a command that was sent with [`Group::propose_once`].
@@ -212,7 +216,7 @@ impl<M: StateMachine> Group<M> {
         result.map(|result| self.readable(result))
     }
 
-    /// The result that a session has kept for a serial number, unless that belongs to a different command.
+    /// The result that a session has kept for a serial number, if that is known to belong to an equal command.
     async fn original_result(
         &self,
         session: SessionId,
@@ -221,13 +225,20 @@ impl<M: StateMachine> Group<M> {
         attempts: Attempts,
     ) -> Result<Option<Bytes>, CallError> {
         let last = move |state: &State<Erased>| state.last_in_session(session.0, serial);
-        let Some((checksum, result)) = self.caller.read_state(self.caller.deadline(), last).await? else {
+        let Some(Executed { index, checksum, result }) = self.caller.read_state(self.caller.deadline(), last).await?
+        else {
             return Ok(None);
         };
-        // A checksum that another version has stored cannot be compared, so the caller's word decides.
-        let is_other_version = result_version(&result).is_some_and(|version| version != M::VERSION);
-        let own = normalized_checksum::<M>(command).unwrap_or_else(|| crc32c::crc32c(command));
-        Ok((checksum == own || (is_other_version && attempts == Attempts::Equal)).then_some(result))
+        let checksum_of = |command: &[u8]| normalized_checksum::<M>(command).unwrap_or_else(|| crc32c::crc32c(command));
+        // A checksum that another version has stored cannot be compared, but the command in the log can be converted.
+        let is_equal = match result_version(&result).is_some_and(|version| version != M::VERSION) {
+            false => checksum == checksum_of(command),
+            true if attempts == Attempts::Equal => true,
+            true => {
+                logged_command(&self.caller, index).await?.is_some_and(|it| checksum_of(&it) == checksum_of(command))
+            }
+        };
+        Ok(is_equal.then_some(result))
     }
 
     /// Makes a result of another version readable, if that version has the same types of results.

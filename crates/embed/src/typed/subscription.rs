@@ -159,6 +159,16 @@ async fn read_log(caller: &Caller<Erased>, first: Index, last: Index) -> Result<
     }
 }
 
+/// The command of an applied entry. `None` if the log no longer has it.
+pub(super) async fn logged_command(caller: &Caller<Erased>, index: Index) -> Result<Option<Vec<u8>>, CallError> {
+    let entries = match read_log(caller, index, index).await {
+        Err(CallError::Compacted { .. }) => return Ok(None),
+        entries => entries?,
+    };
+    let Ok(Payload::Command(entry)) = decode_payload(&entries[0].payload) else { return Ok(None) };
+    Ok(entry::decode(&entry).map(|(_, request)| request.bytes().to_vec()))
+}
+
 fn decode<M: StateMachine>(fetched: &Fetched) -> Result<Event<M::Command>, CallError> {
     let Fetched { index, effect, entry } = fetched;
     let mut event = Event { index: *index, deadline_passed: effect.deadline_passed, command: None, split: None };
