@@ -317,6 +317,23 @@ async fn a_new_version_is_proposed_only_when_all_can_decode_it_and_retries_cross
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_result_that_an_earlier_version_has_saved_belongs_only_to_an_equal_command() {
+    let site = Site::of(1);
+    let node = site.start(1).await;
+    let group = node.group(GROUP);
+    let session = group.open_session().await.unwrap().id();
+    let original = group.propose_once(session, 1, First::Deposit(7)).await.unwrap();
+    group.checkpoint().await.unwrap();
+
+    let node: Node<Account<Change>> = site.replace(node, false).await;
+    let group = node.group(GROUP);
+    until("version 2 is supported", || node.upgrade_status().version == Some(2)).await;
+    assert_eq!(soon(group.retry(|| group.propose_once(session, 1, Change(7)))).await, Ok(original));
+    let different = group.propose_once(session, 1, Change(8)).await;
+    assert_eq!(different, Err(CallError::AlreadyExecuted { serial: 1 }.into()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_retry_with_another_order_in_a_map_gets_the_original_result() {
     let site = Site::of(1);
     let node = site.start(1).await;
@@ -385,18 +402,35 @@ impl Transport for Wire {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn nothing_is_proposed_before_the_leader_has_told_what_it_can_decode() {
-    async fn start<O: Orders>(id: u64, wires: &Wires) -> Node<Account<O>> {
-        let builder = Node::builder(NodeId(id)).in_memory().settings(quick());
-        let builder = builder.transport(Wire(NodeId(id), wires.clone()), [1, 2, 3].map(NodeId));
+impl Wires {
+    async fn start<O: Orders>(&self, id: u64, settings: Settings) -> Node<Account<O>> {
+        let builder = Node::builder(NodeId(id)).in_memory().settings(settings);
+        let builder = builder.transport(Wire(NodeId(id), self.clone()), [1, 2, 3].map(NodeId));
         builder.start(|_| Account(0, PhantomData)).await.unwrap()
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_proposes_nothing_before_its_followers_have_told_what_they_can_decode() {
     let wires = Wires::default();
-    let (one, _two) = (start::<First>(1, &wires).await, start::<First>(2, &wires).await);
+    // These two neither campaign nor give up waiting during the test.
+    let patient = Settings { election_timeout: std::time::Duration::from_secs(600), ..quick() };
+    let _followers = [wires.start::<First>(1, patient).await, wires.start::<First>(2, patient).await];
+    let leader =
+        wires.start::<Appended>(3, Settings { election_timeout: 4 * quick().election_timeout, ..quick() }).await;
+    let group = leader.group(GROUP);
+    until("it leads", || group.status().is_ok_and(|status| status.leader == Some(NodeId(3)))).await;
+    let early = group.with_timeout(quick().election_timeout / 4).propose(Appended::Bonus).await;
+    assert_eq!(early, Err(CallError::Unavailable.into()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nothing_is_proposed_before_the_leader_has_told_what_it_can_decode() {
+    let wires = Wires::default();
+    let (one, _two) = (wires.start::<First>(1, quick()).await, wires.start::<First>(2, quick()).await);
     // The others look like a release without levels, with which a member must keep working.
     assert_eq!(execute(&one, First::Deposit(1)).await, Ok(1));
-    let late = start::<Appended>(3, &wires).await;
+    let late = wires.start::<Appended>(3, quick()).await;
     let group = late.group(GROUP);
     soon(group.retry(|| group.read(|account| account.0))).await.unwrap();
     let early = group.with_timeout(quick().election_timeout / 4).propose(Appended::Bonus).await;

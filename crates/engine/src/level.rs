@@ -143,12 +143,6 @@ impl Levels {
         self.gate().peer_clocks(now)
     }
 
-    /// Notes that a peer has answered some request. If the transport reports no connections, only this shows that the
-    /// peer's silence about levels has a meaning.
-    pub fn note_reachable(&self, id: NodeId) {
-        self.gate().note_reachable(id);
-    }
-
     /// Asks all members for new answers.
     pub fn refresh(&self) {
         self.gate().refresh();

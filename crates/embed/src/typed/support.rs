@@ -101,9 +101,6 @@ impl<M: StateMachine> Group<M> {
         while !self.knows(&restrictions(self.versions())) {
             // After a read, a node that has just started or joined knows the members, and that it can reach the leader.
             self.caller.read_state(deadline, |_| ()).await?;
-            if let Some(leader) = self.caller.status()?.leader {
-                self.versions().levels.note_reachable(leader);
-            }
             if self.knows(&restrictions(self.versions())) {
                 break;
             }

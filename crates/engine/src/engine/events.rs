@@ -85,7 +85,12 @@ impl<S: StateMachine> Engine<S> {
             self.serve_queued()?;
         }
         match news {
-            Received::Frame { from, frame } => self.receive_frame(from, frame),
+            Received::Frame { from, frame } => {
+                if let Some(link) = &mut self.levels {
+                    link.observe(self.shared.now, from, &frame);
+                }
+                self.receive_frame(from, frame)
+            }
             Received::Suspect(peer) => {
                 self.suspects.insert(peer);
                 if let Some(link) = &mut self.levels {

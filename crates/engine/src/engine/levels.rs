@@ -35,8 +35,9 @@ impl<S: StateMachine> Engine<S> {
 
     fn link_levels(&mut self, levels: &Levels, runs_protocol: bool) {
         let levels = levels.clone();
-        let withheld = BTreeSet::new();
-        self.levels = Some(LevelLink { levels, runs_protocol, withheld, step_at: Duration::ZERO, searched_at: None });
+        let (withheld, replying) = (BTreeSet::new(), BTreeSet::new());
+        self.levels =
+            Some(LevelLink { levels, runs_protocol, withheld, replying, step_at: Duration::ZERO, searched_at: None });
     }
 
     /// Takes a step of the protocol if one is due, and resumes the traffic to newly admitted peers.

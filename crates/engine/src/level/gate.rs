@@ -32,7 +32,8 @@ struct Peer {
     /// When the current connection was opened. Answers to earlier questions may be from another process.
     connected_at: Duration,
     is_connected: bool,
-    /// True if the peer has never answered, although it was connected for a whole timeout.
+    /// True if the peer has not answered for a whole timeout after it was connected. This outlasts the connection, so that
+    /// nobody waits for the peer's answer again after each of its restarts.
     is_silent: bool,
     /// True if this process has yet to learn from the application in the answer.
     has_news: bool,
@@ -177,9 +178,11 @@ impl Gate {
         self.review_admission(id);
     }
 
-    pub fn note_reachable(&mut self, id: NodeId) {
-        if self.peers.get(&id).is_some_and(|peer| !peer.is_connected && peer.answer.is_none()) {
-            self.connected(self.now, id);
+    /// A peer has replied to some request. If the transport reports no connections, only this gives its silence about levels a
+    /// meaning.
+    pub fn note_reply(&mut self, now: Duration, id: NodeId) {
+        if self.peers.get(&id).is_none_or(|peer| !peer.is_connected && peer.answer.is_none()) {
+            self.connected(now, id);
         }
     }
 
@@ -291,8 +294,7 @@ impl Gate {
         }
         self.learn_from_members();
         let now = self.pass_time(now);
-        // This outlasts the connection, so that nobody waits for the peer's answer again after each of its restarts.
-        for peer in self.peers.values_mut().filter(|peer| peer.is_connected && peer.answer.is_none()) {
+        for peer in self.peers.values_mut().filter(|peer| peer.is_connected && peer.current().is_none()) {
             peer.is_silent |= now.saturating_sub(peer.connected_at) > self.timeout;
         }
         let mut record = self.next_record()?;
@@ -456,9 +458,8 @@ impl Gate {
         let own = MemberLevel { id: self.id, is_reachable: true, support: announced(&self.own) };
         let of_member = |&id: &NodeId| {
             let Some(peer) = self.peers.get(&id).filter(|_| id != self.id) else { return own.clone() };
-            let is_silent = peer.current().is_none() && self.now.saturating_sub(peer.connected_at) > self.timeout;
             let support = match &peer.answer {
-                _ if peer.is_connected && (is_silent || peer.is_silent) => Support::Silent,
+                _ if peer.is_connected && peer.is_silent => Support::Silent,
                 Some((_, announcement)) => announced(announcement),
                 None => Support::Unknown,
             };

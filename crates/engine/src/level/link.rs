@@ -18,6 +18,8 @@ pub struct LevelLink {
     pub runs_protocol: bool,
     /// The peers for which frames were dropped. Their admission counts as a new connection.
     pub withheld: BTreeSet<NodeId>,
+    /// The peers that have replied to a request since they were last disconnected.
+    pub replying: BTreeSet<NodeId>,
     pub step_at: Duration,
     /// When the members were last collected from the groups.
     pub searched_at: Option<Duration>,
@@ -41,7 +43,31 @@ fn is_objection(to: NodeId, frame: &Frame) -> bool {
     }
 }
 
+fn is_reply(frame: &Frame) -> bool {
+    let Frame::Raft { message, .. } = frame else { return false };
+    matches!(
+        message.body,
+        Body::RequestVoteReply(_) | Body::AppendAccepted(_) | Body::HeartbeatReply(_) | Body::ReadIndexReply { .. }
+    )
+}
+
 impl LevelLink {
+    /// Looks at a received frame for a sign that its sender is reachable.
+    pub fn observe(&mut self, now: Duration, from: NodeId, frame: &Frame) {
+        if self.runs_protocol && is_reply(frame) && !self.replying.contains(&from) {
+            self.note_first_reply(now, from);
+        }
+    }
+
+    #[cold]
+    fn note_first_reply(&mut self, now: Duration, from: NodeId) {
+        self.replying.insert(from);
+        self.levels.gate().note_reply(now, from);
+        // Callers must see this before they see the election that the reply decides.
+        self.levels.advance_generation();
+        self.step_at = Duration::ZERO;
+    }
+
     /// Removes the frames that a peer must not be sent now.
     pub fn withhold_data(&mut self, to: NodeId, frames: &mut Vec<Frame>) {
         if self.levels.gate().admits(to) {
@@ -62,6 +88,7 @@ impl LevelLink {
 
     pub fn disconnected(&mut self, peer: NodeId) {
         if self.runs_protocol {
+            self.replying.remove(&peer);
             self.levels.gate().disconnected(peer);
         }
     }
