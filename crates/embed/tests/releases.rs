@@ -6,6 +6,7 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::SeqCst;
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use kontiki_embed::typed::*;
@@ -414,7 +415,8 @@ impl Wires {
 async fn a_leader_proposes_nothing_before_its_followers_have_told_what_they_can_decode() {
     let wires = Wires::default();
     // These two neither campaign nor give up waiting during the test.
-    let patient = Settings { election_timeout: std::time::Duration::from_secs(600), ..quick() };
+    let patient =
+        Settings { election_timeout: Duration::from_secs(600), request_timeout: Duration::from_secs(900), ..quick() };
     let _followers = [wires.start::<First>(1, patient).await, wires.start::<First>(2, patient).await];
     let leader =
         wires.start::<Appended>(3, Settings { election_timeout: 4 * quick().election_timeout, ..quick() }).await;

@@ -216,7 +216,8 @@ impl<M: StateMachine> Group<M> {
         result.map(|result| self.readable(result))
     }
 
-    /// The result that a session has kept for a serial number, if that is known to belong to an equal command.
+    /// The result that a session has kept for a serial number, if there is one. It must be known to belong to an
+    /// equal command.
     async fn original_result(
         &self,
         session: SessionId,
@@ -238,7 +239,7 @@ impl<M: StateMachine> Group<M> {
                 logged_command(&self.caller, index).await?.is_some_and(|it| checksum_of(&it) == checksum_of(command))
             }
         };
-        Ok(is_equal.then_some(result))
+        if is_equal { Ok(Some(result)) } else { Err(CallError::AlreadyExecuted { serial }) }
     }
 
     /// Makes a result of another version readable, if that version has the same types of results.
