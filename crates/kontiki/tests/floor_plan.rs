@@ -49,6 +49,7 @@ const FLOORS: &[(&str, u8)] = &[
     ("pages", 1),
     ("etcd-files", 1),
     ("sync", 0),
+    ("history", 0),
     ("code-size", 0),
     ("allocator", 0),
 ];
