@@ -160,6 +160,12 @@ impl Levels {
         self.gate().status()
     }
 
+    /// Whether a level is committed.
+    #[must_use]
+    pub fn is_committed(&self, level: u32) -> bool {
+        self.gate().record().committed.number >= level
+    }
+
     /// Checks that a level is committed.
     ///
     /// # Errors

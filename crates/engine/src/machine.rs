@@ -267,6 +267,24 @@ pub trait StateMachine: Send + 'static {
     /// A proposal that is not appended now may be stamped again, here or by another leader.
     fn stamp(&mut self, _payloads: &mut [Bytes]) {}
 
+    /// Returns a payload that this leader appends before its first command in the term, together with that command. If it has
+    /// a random ID, the state can later tell its own past from that of a copy (decision 53). After `None`, or if the
+    /// commands are refused, the engine asks again before the next ones.
+    fn begin_timeline(&mut self) -> Option<Bytes> {
+        None
+    }
+
+    /// A leader's snapshot is about to arrive. It must contain the present state and these later commands, which are known
+    /// to be committed. Otherwise [`StateMachine::receive_end`] should return false, and
+    /// [`StateMachine::snapshot_fork`] should say why. Called only with a [guard](StateMachine::history_guard).
+    fn expect_in_snapshot(&mut self, _unapplied: &mut dyn Iterator<Item = (Index, Bytes)>) {}
+
+    /// The index of a committed command that the last snapshot lacked, if it was refused for that reason. The replica then
+    /// keeps its data and [reports a fork](StateMachine::history_conflict).
+    fn snapshot_fork(&mut self) -> Option<Index> {
+        None
+    }
+
     /// True if a command makes the store larger. Such commands are refused while a disk is full.
     fn takes_space(&self, _command: &Bytes) -> bool {
         false

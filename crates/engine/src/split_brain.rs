@@ -7,7 +7,8 @@
 //!   a term that the other members have already seen. [`lineage`] tells such replicas apart before they exchange any
 //!   entry or vote.
 //! - **A fork.** A majority of the members start from older copies of their data directories, and reuse the terms that
-//!   followed. [`fork`] finds the entry at which a leader's log contradicts this replica's log.
+//!   followed. [`fork`] finds the entry at which a leader's log contradicts this replica's log. A snapshot has no
+//!   entries to compare, so the state machine [compares histories](crate::StateMachine::expect_in_snapshot) instead.
 //!
 //! Neither lineage is right or wrong, so nothing is repaired. Both sides keep their data, and the state machines are
 //! notified.

@@ -206,7 +206,14 @@ impl<S: StateMachine> Engine<S> {
         }
         if let Some(place) = self.groups.place(id) {
             self.touch(place);
-            return self.call_slot(place, |slot, shared| slot.handle(shared, input)).map(|_| ());
+            let noted = self.lineages.noted_commit(id);
+            let handled = self.call_slot(place, |slot, shared| {
+                if let GroupInput::Frame { frame: Frame::SnapshotChunk { meta, sequence: 0, .. }, .. } = &input {
+                    slot.group.expect_in_snapshot(shared, meta.position.index, noted)?;
+                }
+                slot.handle(shared, input)
+            });
+            return handled.map(|_| ());
         }
         let is_in_repair = self.repairs.contains_key(&id);
         match input {

@@ -55,7 +55,7 @@ pub(super) struct Lineages {
 }
 
 impl Lineages {
-    fn noted_commit(&self, group: GroupId) -> Option<LogPosition> {
+    pub fn noted_commit(&self, group: GroupId) -> Option<LogPosition> {
         self.commits.as_ref()?.committed(group)
     }
 
@@ -94,6 +94,9 @@ impl Admission {
             | Frame::Refused { .. }
             | Frame::Call { .. }
             | Frame::Answer { .. } => {}
+        }
+        if group.has_forked_snapshot() {
+            return false;
         }
         let own = Own::of(group, self.noted_commit);
         if own.guard == HistoryGuard::Off {
@@ -329,6 +332,16 @@ impl<S: StateMachine> Engine<S> {
     /// True if a frame may reach its replica.
     pub(super) fn admits(&mut self, from: NodeId, frame: &Frame) -> bool {
         let (group, id, now) = (frame.group(), self.shared.id, self.shared.now);
+        let forked_snapshot = match self.groups.get_mut(group) {
+            Some(replica) => replica.take_forked_snapshot(from),
+            None if matches!(frame, Frame::SnapshotChunk { .. }) => {
+                self.repairs.get_mut(&group).and_then(|repair| repair.replica.machine.snapshot_fork())
+            }
+            None => None,
+        };
+        if let Some(at) = forked_snapshot {
+            self.isolate(group, from, at);
+        }
         let Some(own) = own!(self, group) else { return true };
         let Lineages { records, forked, .. } = &mut self.lineages;
         if forked.contains_key(&group) {

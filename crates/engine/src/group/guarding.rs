@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kontiki_raft::{Incarnation, Index, Input, LogPosition, NodeId, PaceKind};
 
+use crate::entry::is_command;
 use crate::error::EngineError;
 use crate::group::Group;
 use crate::group::entries::Payloads;
@@ -37,6 +38,41 @@ impl<S: StateMachine> Group<S> {
         // Matching).
         let index = noted.index.min(self.node.last_index());
         if self.node.term_at(index) == Some(noted.term) { known.max(index) } else { known }
+    }
+
+    /// Tells the state machine which commands a snapshot up to `last` must contain. After a restart, the state can be far behind
+    /// what is known to be committed, and the snapshot would also replace the log that has the rest.
+    pub fn expect_in_snapshot(
+        &mut self,
+        shared: &TurnContext,
+        last: Index,
+        noted: Option<LogPosition>,
+    ) -> Result<(), EngineError> {
+        if self.replica.machine.history_guard() == HistoryGuard::Off || last <= self.node.commit_index() {
+            return Ok(());
+        }
+        let (group, last) = (self.replica.id, last.min(self.known_committed(noted)));
+        let mut next = self.replica.applied.index.next();
+        let mut outcome = Ok(());
+        let read_more = || {
+            let read =
+                (next <= last).then(|| shared.log.entries(group, next, last, shared.settings.apply_bytes_max))?;
+            let entries = read.map_err(|error| outcome = Err(error)).ok()?;
+            next = entries.last()?.index.next();
+            Some(entries)
+        };
+        let commands = std::iter::from_fn(read_more).flatten().filter(|entry| is_command(&entry.payload));
+        self.replica.machine.expect_in_snapshot(&mut commands.map(|entry| (entry.index, entry.payload.slice(1..))));
+        Ok(outcome?)
+    }
+
+    pub fn has_forked_snapshot(&self) -> bool {
+        self.forked_snapshot.is_some()
+    }
+
+    /// The index at which the last snapshot from this member has contradicted this replica, once.
+    pub fn take_forked_snapshot(&mut self, from: NodeId) -> Option<Index> {
+        self.forked_snapshot.take_if(|(sender, _)| *sender == from).map(|(_, at)| at)
     }
 
     /// The last applied entry, if the commits file should record it.

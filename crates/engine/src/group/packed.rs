@@ -27,6 +27,7 @@ pub(crate) struct Packed<S> {
     replay_bytes: u32,
     /// True if it relies on the present leader, or others on it.
     relies: bool,
+    has_timeline: bool,
 }
 
 impl<S: StateMachine> Group<S> {
@@ -53,13 +54,26 @@ impl<S: StateMachine> Group<S> {
             seed: origin.seed,
             replay_bytes: u32::try_from(replay_bytes).unwrap_or(u32::MAX),
             relies: self.reliance == Reliance::of(&self.node),
+            has_timeline: self.has_timeline,
         }
     }
 }
 
 impl<S: StateMachine> Packed<S> {
     pub fn unpack(self) -> Group<S> {
-        let Packed { id, machine, node, first_members, incarnation, seed, replay_bytes, relies, leader, .. } = self;
+        let Packed {
+            id,
+            machine,
+            node,
+            first_members,
+            incarnation,
+            seed,
+            replay_bytes,
+            relies,
+            leader,
+            has_timeline,
+            ..
+        } = self;
         let origin = Origin {
             configuration: first_members,
             incarnation: incarnation.map(|number| Incarnation(number.get())),
@@ -72,7 +86,14 @@ impl<S: StateMachine> Packed<S> {
         let reliance = if relies { Reliance::of(&node) } else { Reliance::None };
         // A leader quiesces only after that.
         let agreement = if matches!(reliance, Reliance::Given { .. }) { Agreement::Reached } else { Agreement::Open };
-        Group { reliance, agreement, stirred: false, just_started: leader.is_none(), ..Group::new(replica, node) }
+        Group {
+            reliance,
+            agreement,
+            stirred: false,
+            just_started: leader.is_none(),
+            has_timeline,
+            ..Group::new(replica, node)
+        }
     }
 
     pub fn leader(&self) -> Option<NodeId> {

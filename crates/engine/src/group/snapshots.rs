@@ -70,6 +70,9 @@ impl<S: StateMachine> Group<S> {
         sequence: u64,
         part: Part,
     ) -> Result<(), EngineError> {
+        if part == Part::Refused {
+            self.forked_snapshot = self.replica.machine.snapshot_fork().map(|at| (from, at)).or(self.forked_snapshot);
+        }
         if part == Part::Whole {
             self.step(shared, Input::SnapshotReceived(meta.clone()), NO_PAYLOADS)?;
             if planted(bug::OLD_SNAPSHOT_INSTALLED) && meta.position < self.replica.applied {

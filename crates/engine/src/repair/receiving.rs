@@ -10,6 +10,7 @@ use crate::error::EngineError;
 use crate::machine::StateMachine;
 use crate::repair::Repair;
 use crate::shared::TurnContext;
+use crate::split_brain::HistoryGuard;
 use crate::transfer::{Incoming, Part, PartDone, ReceivedPart};
 
 impl<S: StateMachine> Repair<S> {
@@ -28,6 +29,10 @@ impl<S: StateMachine> Repair<S> {
             return Ok(());
         }
         self.asking.state_arrives(from);
+        // The state may be intact, and the only one with its commands. What the damaged log adds to it is not known.
+        if sequence == 0 && self.replica.machine.history_guard() != HistoryGuard::Off {
+            self.replica.machine.expect_in_snapshot(&mut std::iter::empty());
+        }
         let group = self.replica.id;
         let begin = |job| shared.parts.push((group, job));
         let taken = Incoming::take(&mut self.receiving, &mut self.replica.machine, now, part, begin)?;
