@@ -55,6 +55,7 @@ pub fn has_tenants(checkpoint: &[u8]) -> bool {
 
 /// The configuration and the initial members. None if the bytes are malformed.
 pub(crate) fn decode_checkpoint(bytes: &[u8]) -> Option<(Configuration, Option<Arc<Configuration>>)> {
+    let (bytes, _) = crate::timelines::split_checkpoint(bytes)?;
     let (bytes, _) = crate::fence::split_checkpoint(bytes);
     let Some(bytes) = bytes.strip_suffix(MAGIC) else { return Some((decode_configuration(bytes)?, None)) };
     let (both, begin) = bytes.split_last_chunk()?;

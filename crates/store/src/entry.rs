@@ -9,7 +9,7 @@ use kontiki_engine::COMMAND;
 use kontiki_kv::standby::StandbyCommand;
 use kontiki_kv::{Command, DecodeError, Proposer, Subject};
 
-use crate::{bootstrap, fence};
+use crate::{bootstrap, fence, timelines};
 
 /// The one Raft group of a store.
 pub const GROUP: kontiki_raft::GroupId = kontiki_raft::GroupId(1);
@@ -66,7 +66,7 @@ fn write_header(out: &mut Vec<u8>, epoch: u64, member: u64, token: u64, proposer
 }
 
 /// Reads the payload of an entry: the member and the token of the client that waits for the result, and the command.
-/// None for Raft's own entries, for the one that founds the tenants, for fences, and for the commands of a standby.
+/// None for Raft's own entries, for the one that founds the tenants, for fences and timelines, and for the commands of a standby.
 ///
 /// # Errors If the bytes are not a command of this version.
 pub fn decode_entry(payload: &Bytes) -> Result<Option<(u64, u64, Command)>, DecodeError> {
@@ -74,6 +74,7 @@ pub fn decode_entry(payload: &Bytes) -> Result<Option<(u64, u64, Command)>, Deco
         || payload.len() < HEADER_BYTES
         || bootstrap::decode_entry(&payload[1..]).is_some()
         || fence::decode_entry(&payload[1..]).is_some()
+        || timelines::decode_entry(&payload[1..]).is_some()
     {
         return Ok(None);
     }

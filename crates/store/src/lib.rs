@@ -84,6 +84,7 @@ mod store;
 pub mod tenants;
 #[cfg(test)]
 mod tests;
+mod timelines;
 mod upkeep;
 mod watch;
 

@@ -103,6 +103,10 @@ pub struct Link {
     pub founders: watch::Sender<Option<Arc<Configuration>>>,
     /// The highest [fence](crate::fence) that was applied here.
     pub fence: watch::Sender<u64>,
+    /// The history of what clients can read here, and perhaps of a few more committed commands.
+    pub history: Mutex<kontiki_history::History>,
+    /// The cluster's feature level, once the member has opened it.
+    pub levels: OnceLock<kontiki_engine::level::Levels>,
     /// Why the member must stop. None as long as it need not.
     pub stop_reason: watch::Sender<Option<StopReason>>,
     /// True if the next checkpoint should rewrite the state file, to make it as small as possible.
@@ -197,6 +201,8 @@ impl Link {
             configuration: watch::Sender::new(configuration),
             founders: watch::Sender::new(None),
             fence: watch::Sender::new(0),
+            history: Mutex::default(),
+            levels: OnceLock::new(),
             stop_reason: watch::Sender::new(None),
             shrink_wanted: AtomicBool::new(false),
             stateless: AtomicBool::new(false),

@@ -11,6 +11,7 @@ use kontiki_engine::{
     ChangeOutcome, CheckpointJob, Committed, EngineError, HistoryConflict, HistoryGuard, InLog, MachineError, Mend,
     NotTaken, Progress, ReceiveJob, ScrubStateJob, ScrubbedState, SnapshotSource, StateMachine,
 };
+use kontiki_history::{History, Place};
 use kontiki_kv::{
     CheckpointDone, Command, Kv, KvError, LogPart, OperationError, Options as KvOptions, Proposer, Retired, Scrub,
 };
@@ -36,7 +37,7 @@ use crate::leases::{LeaseAnswer, LeaseClock};
 use crate::link::Link;
 use crate::status::{Counters, Leadership};
 use crate::watch::WatchBacklog;
-use crate::{bootstrap, bug};
+use crate::{bootstrap, bug, timelines};
 
 /// About how many bytes of the state file one step of the scrub reads.
 const SCRUB_BYTES: u64 = 1 << 20;
@@ -105,6 +106,10 @@ pub struct StoreMachine {
     fence: u64,
     /// True if the applied entries have made the store a standby.
     is_standby: bool,
+    /// The timelines of the applied entries, and of those in a running job.
+    history: History,
+    /// The place that the next snapshot must descend from.
+    expected: Option<Place>,
 }
 
 /// The result of a finished checkpoint.
@@ -190,6 +195,8 @@ impl StoreMachine {
             founders: None,
             fence: 0,
             is_standby: false,
+            history: History::default(),
+            expected: None,
         };
         machine.follow_alarms();
         machine.read_checkpoint_metadata();
@@ -221,29 +228,6 @@ impl StoreMachine {
     #[must_use]
     pub fn watch_backlog(&self) -> WatchBacklog {
         self.link.hub.backlog()
-    }
-
-    /// Takes the founders, the fence and the role from the last checkpoint, when the state is that checkpoint.
-    fn read_checkpoint_metadata(&mut self) {
-        self.founders = bootstrap::decode_checkpoint(&self.kv.opaque()).and_then(|(_, founders)| founders);
-        self.publish_founders();
-        (_, self.fence) = fence::split_checkpoint(&self.kv.opaque());
-        self.publish_fence();
-        self.read_standby();
-    }
-
-    /// A state that is being repaired has a lower fence for a while, which must not let clients back in.
-    fn publish_fence(&self) {
-        if self.fence > *self.link.fence.borrow() {
-            self.link.fence.send_replace(self.fence);
-        }
-    }
-
-    /// A state that is being repaired has none for a while, but they never change.
-    fn publish_founders(&self) {
-        if self.founders.is_some() {
-            self.link.founders.send_replace(self.founders.clone());
-        }
     }
 
     /// Gives clients the new state once it has reached the revision of the lost one. False if it is not there yet.
@@ -309,8 +293,7 @@ impl StateMachine for StoreMachine {
         configuration: &Arc<Configuration>,
         log: InLog<'_>,
     ) -> Option<CheckpointJob<Done>> {
-        let opaque = bootstrap::encode_checkpoint(configuration, self.founders.as_deref());
-        let opaque = fence::append_to_checkpoint(opaque, self.fence);
+        let opaque = self.checkpoint_metadata(configuration);
         let meta = SnapshotMeta { position: at, configuration: Arc::clone(configuration) };
         if self.link.shrink_wanted.swap(false, Relaxed) {
             let salt = self.options.entropy.draw();
@@ -388,6 +371,7 @@ impl StateMachine for StoreMachine {
         self.checkpointed = meta_of(&self.kv)?;
         (self.lost, self.shown, self.founders) = (true, Some(shown), None);
         self.fence = 0;
+        self.history = History::default();
         self.is_standby = false;
         (self.leading, self.unreadable) = (false, None);
         self.clock.follow();
@@ -424,11 +408,25 @@ impl StateMachine for StoreMachine {
         Ok((self.checkpointed.clone(), Box::new(Rows(source))))
     }
 
+    fn begin_timeline(&mut self) -> Option<Bytes> {
+        timelines::opening_entry(self.options.member_id, self.link.levels.get()?, &*self.options.entropy)
+    }
+
+    fn expect_in_snapshot(&mut self, unapplied: &mut dyn Iterator<Item = (Index, Bytes)>) {
+        let mut committed = self.history.clone();
+        timelines::record_commands(&mut committed, unapplied);
+        self.expected = committed.place();
+    }
+
+    fn snapshot_fork(&mut self) -> Option<Index> {
+        self.receiving.take_fork()
+    }
+
     fn receive_begin(&mut self, _meta: &SnapshotMeta) -> Result<bool, MachineError> {
         if self.options.state.full() {
             return Ok(false); // its parts would fill the memory while a checkpoint waits for space
         }
-        self.receiving = Receiving::begin(&self.options.state, self.options.entropy.draw());
+        self.receiving = Receiving::begin(&self.options.state, self.options.entropy.draw(), self.expected.take());
         Ok(true)
     }
 
@@ -674,6 +672,7 @@ pub(crate) mod apply;
 mod conflict;
 mod duties;
 mod execute;
+mod metadata;
 pub(crate) mod receiving;
 mod resting;
 mod rests;

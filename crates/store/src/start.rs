@@ -288,6 +288,7 @@ fn open_as(
     }
     let levels = level::open(&identity, disk.clone(), paths.identity, policy, boot);
     engine.use_levels(&levels);
+    link.levels.get_or_init(|| levels.clone());
     Ok(Opened { options, auth, identity, lineage, boot, lock, marker, engine, levels, link, environment, waits })
 }
 

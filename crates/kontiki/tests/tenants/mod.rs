@@ -18,6 +18,7 @@ mod reassignment;
 mod recovery;
 mod restores;
 mod secured;
+mod stale_majority;
 mod survivors;
 
 use std::path::PathBuf;

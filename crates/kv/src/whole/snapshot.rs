@@ -12,7 +12,7 @@ use redb::{
 };
 
 use crate::error::{KvError, storage};
-use crate::file::base::{Base, FORMAT_ROW, File, create_tables, holds_state, open_table, write_receiving};
+use crate::file::base::{Base, FORMAT_ROW, File, OPAQUE_ROW, create_tables, holds_state, open_table, write_receiving};
 use crate::file::pending::{self, Merged, ReadTable};
 use crate::file::walk;
 use crate::planted::{bug, planted};
@@ -168,6 +168,7 @@ pub struct SnapshotSink {
     /// Pieces that are checked but not written yet.
     portion: Vec<Bytes>,
     portion_bytes: usize,
+    opaque: Bytes,
 }
 
 impl SnapshotSink {
@@ -184,7 +185,13 @@ impl SnapshotSink {
         create_tables(&transaction)?;
         write_receiving(&transaction, true)?;
         transaction.commit().map_err(storage("committing to"))?;
-        Ok(SnapshotSink { file, received: Received::default(), portion: Vec::new(), portion_bytes: 0 })
+        Ok(SnapshotSink {
+            file,
+            received: Received::default(),
+            portion: Vec::new(),
+            portion_bytes: 0,
+            opaque: Bytes::new(),
+        })
     }
 
     /// Receives the next piece.
@@ -208,9 +215,18 @@ impl SnapshotSink {
     ///
     /// # Errors
     /// If the last piece is missing or the file cannot be written.
-    pub fn finish(mut self) -> Result<(), KvError> {
+    pub fn finish(self) -> Result<(), KvError> {
+        self.finish_with_opaque().map(drop)
+    }
+
+    /// Like [`SnapshotSink::finish`], and returns the state's [opaque bytes](crate::Kv::opaque).
+    ///
+    /// # Errors
+    /// If the last piece is missing or the file cannot be written.
+    pub fn finish_with_opaque(mut self) -> Result<Bytes, KvError> {
         self.received.check_complete()?;
-        self.write_portion(true)
+        self.write_portion(true)?;
+        Ok(self.opaque)
     }
 
     /// Writes the pieces that were received. Only the last portion is durable, because the file is of no use before.
@@ -232,7 +248,7 @@ impl SnapshotSink {
         transaction.commit().map_err(storage("committing a snapshot to"))
     }
 
-    fn write_rows(&self, transaction: &WriteTransaction, rows: &[u8]) -> Result<(), KvError> {
+    fn write_rows(&mut self, transaction: &WriteTransaction, rows: &[u8]) -> Result<(), KvError> {
         let mut wire = Wire::new(rows);
         let mut next = next_row(&mut wire);
         while let Some((table, ..)) = next {
@@ -241,6 +257,9 @@ impl SnapshotSink {
                 // Some of its rows exist already.
                 while let Some((_, key, value)) = next.take_if(|(of, ..)| *of == table) {
                     target.insert(key, value).map_err(storage("writing to"))?;
+                    if key == OPAQUE_ROW {
+                        self.opaque = Bytes::copy_from_slice(value);
+                    }
                     next = next_row(&mut wire);
                 }
                 continue;

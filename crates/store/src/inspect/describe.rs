@@ -23,6 +23,9 @@ pub(super) fn payload(payload: &Bytes) -> Result<DumpRecord, String> {
                 let voters = DumpValue::Ids(founders.voters.iter().map(|node| node.0).collect());
                 return Ok(DumpRecord::new("tenants").with("founders", voters));
             }
+            if let Some(timeline) = crate::timelines::decode_entry(&bytes) {
+                return Ok(DumpRecord::new("timeline").with("id", DumpValue::Id(timeline)));
+            }
             if let Some(epoch) = fence::decode_entry(&bytes) {
                 return Ok(DumpRecord::new("fence").with("epoch", epoch));
             }

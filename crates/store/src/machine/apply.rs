@@ -13,6 +13,7 @@ use super::{StoreMachine, kv_failure};
 use crate::error::StoreError;
 use crate::link::{Applied, Link};
 use crate::status::Counters;
+use crate::timelines;
 
 /// Entries that another thread executes, with the state that they change.
 pub(crate) struct Job {
@@ -49,6 +50,7 @@ impl Finished {
 impl StoreMachine {
     pub(super) fn apply_committed(&mut self, entries: Vec<Committed>) -> Result<(), MachineError> {
         self.check_leases()?;
+        self.record_history(&entries);
         let executor = Executor {
             member_id: self.options.member_id,
             fence: self.fence,
@@ -63,6 +65,7 @@ impl StoreMachine {
     /// begin a checkpoint. If the state is replaced meanwhile, it must drop the job's result.
     pub(crate) fn begin_job(&mut self, entries: Vec<Committed>) -> Result<Job, MachineError> {
         self.check_leases()?;
+        self.record_history(&entries);
         Ok(Job {
             kv: self.kv.detach(),
             entries,
@@ -82,6 +85,12 @@ impl StoreMachine {
             self.run_clock().map_err(kv_failure)?;
         }
         Ok(kv)
+    }
+
+    /// This precedes the execution, so that no reader sees a change that the published history lacks.
+    fn record_history(&mut self, entries: &[Committed]) {
+        timelines::record_entries(&mut self.history, entries);
+        timelines::record_entries(&mut self.link.history.lock(), entries);
     }
 
     fn check_leases(&mut self) -> Result<(), MachineError> {

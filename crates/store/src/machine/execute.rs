@@ -12,7 +12,7 @@ use super::{failure, kv_failure};
 use crate::digests::CorruptionCheck;
 use crate::entry::{Proposal, StandbyProposal};
 use crate::link::Link;
-use crate::{bootstrap, fence};
+use crate::{bootstrap, fence, timelines};
 
 /// A command that was applied.
 pub(super) struct Executed {
@@ -80,6 +80,10 @@ impl Executor<'_> {
             };
             if let Some(founders) = bootstrap::decode_entry(&command) {
                 done.founders.get_or_insert(founders);
+                batch.skip(index.0, term.0);
+                continue;
+            }
+            if timelines::decode_entry(&command).is_some() {
                 batch.skip(index.0, term.0);
                 continue;
             }

@@ -2,20 +2,41 @@
 //!
 //! The snapshot counts only when all parts have arrived, agree with their totals and are durable. Then its file is
 //! renamed. So after a crash there is a complete state, and perhaps an unfinished file that the next start removes.
+//!
+//! A snapshot that does not descend from what this replica has committed is discarded. Its sender was elected by older copies
+//! of the other members, and this replica may have the only copy of acknowledged writes.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kontiki_history::{Place, Relation, TIMELINES_MAX};
 use kontiki_kv::{KvError, SnapshotSink};
+use kontiki_raft::Index;
 use kontiki_sync::Mutex;
 use kontiki_world::is_full;
 
 use crate::data_dir::StateDir;
+use crate::timelines;
 
 /// A transfer. The work that writes its parts on another thread shares it. A new transfer has an object of its own, so
 /// late work for an old one cannot harm it.
 #[derive(Clone, Debug, Default)]
-pub struct Receiving(Arc<Mutex<Stage>>);
+pub struct Receiving {
+    stage: Arc<Mutex<Stage>>,
+    /// The place that the snapshot must descend from.
+    expected: Option<Place>,
+    /// This is not part of the stage, because the engine must not wait for a part that is being written.
+    verdict: Arc<Mutex<Option<Verdict>>>,
+}
+
+/// What the history of a complete snapshot has shown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Verdict {
+    /// The snapshot is at this place.
+    Descends(Option<Place>),
+    /// It does not descend from the command with this index.
+    Forks(Index),
+}
 
 /// The stage of a transfer.
 #[derive(Debug, Default)]
@@ -32,8 +53,39 @@ enum Stage {
 impl Receiving {
     /// Begins a transfer into a new file in `dir`. `salt` is part of its checksums.
     #[must_use]
-    pub fn begin(dir: &StateDir, salt: u64) -> Receiving {
-        Receiving(Arc::new(Mutex::new(Stage::Begun(dir.clone(), salt))))
+    pub fn begin(dir: &StateDir, salt: u64, expected: Option<Place>) -> Receiving {
+        let stage = Arc::new(Mutex::new(Stage::Begun(dir.clone(), salt)));
+        Receiving { stage, expected, verdict: Arc::default() }
+    }
+
+    /// The index of the command that the snapshot has lacked, once.
+    pub fn take_fork(&self) -> Option<Index> {
+        let mut verdict = self.verdict.lock();
+        let Some(Verdict::Forks(at)) = *verdict else { return None };
+        *verdict = None;
+        Some(at)
+    }
+
+    /// The place of the snapshot, once it has been accepted.
+    pub fn place(&self) -> Option<Place> {
+        let Some(Verdict::Descends(place)) = *self.verdict.lock() else { return None };
+        place
+    }
+
+    /// Compares the history in the metadata of a complete snapshot.
+    fn descends(&self, metadata: &[u8]) -> bool {
+        let Some((_, history)) = timelines::split_checkpoint(metadata) else { return false };
+        let lacking = self.expected.filter(|place| history.relation(*place) != Relation::Ancestor);
+        if let Some(place) = lacking {
+            tracing::error!(
+                index = place.index,
+                "discarded a snapshot that lacks a command which is committed here: the other members run on older copies \
+                 of their data, or this member has missed more than {TIMELINES_MAX} leader changes and must be replaced"
+            );
+        }
+        let verdict = lacking.map_or(Verdict::Descends(history.place()), |place| Verdict::Forks(Index(place.index)));
+        *self.verdict.lock() = Some(verdict);
+        lacking.is_none()
     }
 
     /// Writes a part. With `last`, it makes all parts durable instead. False if a part is damaged or missing, or if the
@@ -42,7 +94,7 @@ impl Receiving {
     /// # Errors
     /// If the disk fails.
     pub fn take(&self, rows: &Bytes, last: bool) -> Result<bool, String> {
-        let mut stage = self.0.lock();
+        let mut stage = self.stage.lock();
         let (dir, sink) = match std::mem::take(&mut *stage) {
             Stage::None => return Ok(false),
             Stage::Begun(dir, salt) => {
@@ -53,7 +105,7 @@ impl Receiving {
         };
         let done = match sink {
             None => false,
-            Some(sink) if last => taken(sink.finish())?.is_some(),
+            Some(sink) if last => taken(sink.finish_with_opaque())?.is_some_and(|metadata| self.descends(&metadata)),
             Some(mut sink) => {
                 let written = taken(sink.write(rows))?.is_some();
                 if written {

@@ -296,7 +296,7 @@ fn a_full_disk_ends_a_snapshot_and_not_the_member() {
     let disk = SimDisk::new(7);
     let state = StateDir::open(Arc::new(disk.clone()), std::path::Path::new("/state"), lock).unwrap();
     let receive = || {
-        let receiving = Receiving::begin(&state, 7);
+        let receiving = Receiving::begin(&state, 7, None);
         let taken = parts.iter().all(|part| receiving.take(part, false).unwrap());
         let whole = receiving.take(&Bytes::new(), true).unwrap();
         assert!(taken || !whole, "whole without all parts");
@@ -322,7 +322,7 @@ fn a_transfer_is_given_up_if_not_even_its_file_can_be_made() {
     let state = StateDir::open(Arc::new(disk.clone()), std::path::Path::new("/state"), lock).unwrap();
     let name = "*".to_owned();
     disk.inject(Fault { operation: Operation::Open, name, after: 0, times: 1, damage: Damage::Full });
-    assert_eq!(Receiving::begin(&state, 7).take(&Bytes::from_static(b"a part"), false), Ok(false));
+    assert_eq!(Receiving::begin(&state, 7, None).take(&Bytes::from_static(b"a part"), false), Ok(false));
 }
 
 #[test]
@@ -343,7 +343,7 @@ fn a_crash_at_any_step_of_an_installation_leaves_one_of_the_two_states() {
             let disk = SimDisk::new(seed);
             let state = StateDir::open(Arc::new(disk.clone()), std::path::Path::new("/state"), lock.clone()).unwrap();
             drop(Kv::open(state.open_current().unwrap(), KvOptions::default()).unwrap());
-            let receiving = Receiving::begin(&state, 7);
+            let receiving = Receiving::begin(&state, 7, None);
             let take = |parts: &[Bytes]| parts.iter().for_each(|part| assert!(receiving.take(part, false).unwrap()));
             if step > 0 {
                 take(&parts[..1]);

@@ -131,6 +131,7 @@ impl Recovery<'_> {
         let mut kv = self.output.open_state(&state)?;
         for Entry { index, term, payload } in entries {
             match decode_payload(payload).map_err(|_| RecoveryError::UnknownEntry(index.0))? {
+                Payload::Command(bytes) if crate::timelines::decode_entry(&bytes).is_some() => kv.skip(index.0, term.0),
                 Payload::Command(bytes) => {
                     let proposal = Proposal::read(bytes).map_err(|_| RecoveryError::UnknownEntry(index.0))?;
                     let mut batch = kv.batch();

@@ -101,6 +101,13 @@ impl Store {
         self.0.link.lineage_name().map(|name| name.id)
     }
 
+    /// The timelines through which this store has gone. They cover everything that could be read before this call.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn timelines(&self) -> kontiki_history::History {
+        self.0.link.history.lock().clone()
+    }
+
     /// Says if members of this cluster belong to another lineage, or another cluster has this member's address.
     #[must_use]
     #[doc(alias("split brain", "lineage"))]

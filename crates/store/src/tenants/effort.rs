@@ -19,7 +19,7 @@ pub(super) fn is_short(entries: &[Committed], operations_max: usize) -> bool {
     let operations_of = |command: &bytes::Bytes| match Proposal::read(command.clone()) {
         Ok(proposal) => operations(&proposal),
         Err(_) if StandbyProposal::read(command.clone()).is_some() => UNBOUNDED,
-        // It is a fence, or fails at once.
+        // It is a fence, begins a timeline, or fails at once.
         Err(_) => 0,
     };
     commands().map(operations_of).fold(0, usize::saturating_add) <= operations_max

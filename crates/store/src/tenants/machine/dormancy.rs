@@ -45,6 +45,7 @@ impl TenantMachine {
             leadership: None,
             progress: Progress::default(),
             receiving: Receiving::default(),
+            expected: None,
             sources: Vec::new(),
             generation: 0,
             opening: Opening::No,
@@ -286,6 +287,7 @@ impl TenantMachine {
             bytes: reader.size().0,
             has_duties,
             is_full,
+            place: open.machine.history().place(),
         };
         drop(reader);
         let (slot, generation, note) = (Arc::clone(&self.slot), self.generation, self.note.clone());
