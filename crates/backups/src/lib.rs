@@ -3,6 +3,7 @@
 //! - A [`destination`] stores files: a directory, an S3 bucket, or memory.
 //! - The [`scheduler`] decides when to make a backup, [`retention`] which ones have expired, and a [`verification`] collects
 //!   what is wrong with them.
+//! - [`heads`] keeps the files of diverged clusters out of one directory.
 //! - A [`Host`] provides the clock, random numbers and threads. The simulator supplies its own, and so runs this code unchanged.
 //! - [`flags`] and [`time`] parse what operators type.
 //!
@@ -11,6 +12,7 @@
 
 pub mod destination;
 pub mod flags;
+pub mod heads;
 mod host;
 pub mod retention;
 pub mod scheduler;

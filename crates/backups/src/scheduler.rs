@@ -127,6 +127,11 @@ impl<Role: PartialEq> Scheduler<Role> {
         Scheduler { list_interval: self.schedule.interval, ..self }
     }
 
+    /// Makes the next poll look at the destination.
+    pub fn survey_soon(&mut self) {
+        self.next_survey = Duration::ZERO;
+    }
+
     /// Works until the host stops.
     pub fn run(mut self, subject: &impl Subject<Role = Role>) {
         while self.host.sleep(TICK).is_ok() {
