@@ -14,3 +14,6 @@ pub const CHANGED_TENANT_NOT_BACKED_UP: u8 = 172;
 
 /// A tenant is restored from a backup that a copy of the cluster has written.
 pub const RESTORE_TAKES_BACKUP_OF_COPY: u8 = 173;
+
+/// A cluster takes every backup directory whose revisions it cannot compare for its own.
+pub const HEADS_NOT_CHECKED: u8 = 174;

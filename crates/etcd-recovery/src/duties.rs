@@ -89,7 +89,9 @@ impl BackupDuties for Reporter {
         let limits =
             BackupLimits { interval, duration: interval.min(BACKUP_DURATION_MAX) + GRACE, failing: FAILING_MAX };
         let own = self.own_backup(&state, limits);
-        Status::most_urgent([own].into_iter().chain(self.tenant_backups(&state, limits)))
+        let other_writer = Some(state.progress.other_writer.status(state.host.now())).filter(Status::is_overdue);
+        let other_writer = other_writer.map(|status| Status { since_progress: own.since_progress, ..status });
+        Status::most_urgent([own].into_iter().chain(other_writer).chain(self.tenant_backups(&state, limits)))
     }
 
     fn change_log(&self) -> Option<Status> {

@@ -37,6 +37,10 @@ pub enum BackupError {
     ChangesCompacted(i64),
     #[error("another cluster has recently written to the backup directory {0}")]
     OtherWriter(String),
+    #[error("another copy of this cluster writes backups to {0}: stop it, or change its --backup-to")]
+    SecondWriter(String),
+    #[error("the tenant {name} cannot be restored: {settings} lists it, but it has no complete backup")]
+    TenantWithoutBackup { name: String, settings: String },
     #[error("member {0:x} writes unencrypted backups: set --backup-age-key-file on that member too")]
     UnencryptedWriter(u64),
     #[error(

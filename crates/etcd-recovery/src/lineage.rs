@@ -1,12 +1,13 @@
 //! Finds the files that describe a member's own past.
 //!
 //! The ID of a lineage tells all clusters apart, except for those whose directories were copied, or put back from an
-//! older time. Their revisions repeat with other content, which shows when the last saved revision is compared with the
-//! member's own. Each of them gets a directory, a branch of the lineage.
+//! older time. Each of those gets a directory, a branch of the lineage. The directory's [heads](kontiki_backups::heads) record
+//! whose files it has. Only for files from before there were heads does the member compare revisions instead.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use kontiki_backups::heads::Ownership;
 use kontiki_code_size::CollectTree;
 
 use crate::error::BackupError;
@@ -21,13 +22,13 @@ use crate::shared::BackupState;
 /// How well files fit the member's state, from worst to best.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fit {
-    /// They have a revision that the member has not, or has with other content.
+    /// The member does not descend from their heads, or they have a revision that it has not, or has with other content.
     Diverged,
-    /// Their last revision cannot be compared, mostly because it is compacted.
+    /// They have no heads, and their last revision cannot be compared, mostly because it is compacted.
     Unknown,
     /// The same, but it is the member's last revision, too.
     Likely,
-    /// Their last revision is the member's.
+    /// The member descends from their heads, or has their last revision.
     Same,
 }
 
@@ -50,7 +51,14 @@ pub struct Past {
 impl Past {
     /// Lists a repository and compares it.
     pub fn of(shared: &BackupState, repository: &Repository) -> Result<Past, BackupError> {
-        Past::compare(shared, repository, &repository.backups()?.good, &repository.segments()?.whole)
+        let past = Past::compare(shared, repository, &repository.backups()?.good, &repository.segments()?.whole)?;
+        // A head is written before its file, so these cover everything that was listed.
+        Ok(match repository.heads().ownership(shared)? {
+            Ownership::Foreign => Past { fit: Fit::Diverged, chain: None, unfinished: None, ..past },
+            // A machine that was cloned while it ran shares its timeline, and only the revisions show the difference.
+            Ownership::Own if past.fit != Fit::Diverged => Past { fit: Fit::Same, ..past },
+            Ownership::Own | Ownership::Unrecorded => past,
+        })
     }
 
     fn compare(

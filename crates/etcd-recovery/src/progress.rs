@@ -13,4 +13,6 @@ pub struct Progress {
     pub scheduler: Tracker,
     /// Progress means that changes were written, or that none were waiting.
     pub recorder: Tracker,
+    /// Overdue while a copy of the cluster writes to the destination.
+    pub other_writer: Tracker,
 }

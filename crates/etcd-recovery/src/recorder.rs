@@ -219,6 +219,9 @@ impl<'s> Recorder<'s> {
             return Ok(false);
         }
         let notes = self.shared.log.journal.on(&self.shared.store, first.revision..=last.revision, &self.at.notes)?;
+        if !self.shared.may_add_to(&chosen.repository)? {
+            return Ok(false);
+        }
         self.at.saved = segment::write(&chosen.repository, chosen.timeline, &records, notes)?.last;
         self.shared.log.saved.store(self.at.saved, Relaxed);
         self.at.notes.clear();
@@ -243,6 +246,9 @@ impl<'s> Recorder<'s> {
         }
         let mut notes = shared.log.journal.on(&shared.store, next..=next, &self.at.notes)?.notes;
         notes.retain(|note| !note.made_revision);
+        if !shared.may_add_to(&chosen.repository)? {
+            return Ok(());
+        }
         let after = self.at.note_files.back().map_or(0, |name| name.until);
         self.at.note_files.push_back(segment::write_notes(&chosen.repository, chosen.timeline, next, &notes, after)?);
         self.at.noted = notes.iter().map(|note| note.index).fold(self.at.noted, u64::max);

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kontiki_backups::destination::{Destination, PART};
+use kontiki_backups::heads::Heads;
 use kontiki_code_size::{ColdSort, CollectTree};
 
 use crate::error::BackupError;
@@ -121,6 +122,11 @@ impl Repository {
     /// The whole directory of the clusters with this ID that do not know their lineage.
     pub fn former(&self) -> Repository {
         Repository::new(&self.destination, RepositoryName { branch: None, ..self.name })
+    }
+
+    /// The record of whose files it has.
+    pub fn heads(&self) -> Heads<'_> {
+        Heads::of(&*self.destination, &self.name.to_string())
     }
 
     /// Its path in full, for people.

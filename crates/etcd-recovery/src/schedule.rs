@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use kontiki_backups::heads::OtherWriters;
 use kontiki_backups::retention::Retention;
 use kontiki_backups::scheduler::{Scheduler, Subject, Survey, Task};
 use kontiki_store::standby::Mode;
@@ -21,7 +22,7 @@ use crate::{keys, lineage, retention, save};
 
 /// Works until the member stops.
 pub fn run(shared: &BackupState) {
-    let member = Member { shared, watched: RefCell::default() };
+    let member = Member { shared, watched: RefCell::default(), other_writers: RefCell::default() };
     let mut scheduler = Scheduler::new(&shared.host, &shared.schedule);
     while shared.pause(TICK) {
         scheduler.poll(&member);
@@ -32,6 +33,7 @@ struct Member<'s> {
     shared: &'s BackupState,
     /// While another member makes the backups: the directories of the lineage, and this cluster's among them.
     watched: RefCell<Option<(Vec<RepositoryName>, RepositoryName)>>,
+    other_writers: RefCell<OtherWriters>,
 }
 
 #[derive(PartialEq)]
@@ -58,12 +60,14 @@ impl Subject for Member<'_> {
             return Ok(Survey::Standby);
         }
         let Some(chosen) = self.shared.current() else {
+            self.shared.progress.other_writer.idle();
             if let Err(error) = self.watch() {
                 tracing::warn!(%error, "cannot check the existing backups");
             }
             return Ok(Survey::Standby);
         };
         let repository = &chosen.repository;
+        self.look_for_other_writers(repository.name)?;
         // The directory of a lineage gets a backup at once, so that it does not depend on what it has inherited.
         let counts = |name: &BackupName| {
             name.timeline == Some(chosen.timeline) && (repository.name.branch.is_none() || !repository.is_former(name))
@@ -100,6 +104,9 @@ impl Subject for Member<'_> {
         // Its backup would count for the retention, and become the base of a restore.
         shared.store.check_agreement().map_err(BackupError::Diverged)?;
         let mut stream = shared.host.wait(shared.store.snapshot_stream())?.map_err(BackupError::NoSnapshot)?;
+        if !shared.may_add_to(&chosen.repository)? {
+            return Ok(None);
+        }
         let header = *stream.header();
         let snapshot = Snapshot {
             header,
@@ -162,6 +169,24 @@ impl Member<'_> {
     /// A standby has no change log, so it needs a backup as soon as it has copied a snapshot of its source.
     fn copied_revision(&self) -> i64 {
         self.shared.store.reader().standby().map_or(0, |record| record.copied_revision)
+    }
+
+    /// Reports a copy of the cluster that keeps writing to the destination.
+    fn look_for_other_writers(&self, own: RepositoryName) -> Result<(), BackupError> {
+        let Some(branch) = own.branch else { return Ok(()) };
+        let destination = &self.shared.schedule.destination;
+        let names = Repository::branches(destination, own.cluster, branch.lineage)?;
+        let others: Vec<String> = names.iter().filter(|name| **name != own).map(ToString::to_string).collect();
+        let now = self.shared.host.now();
+        let tracker = &self.shared.progress.other_writer;
+        match self.other_writers.borrow_mut().find(&**destination, &others, now) {
+            Some(directory) => {
+                tracker.expect_by(now);
+                tracker.failed(BackupError::SecondWriter(directory));
+            }
+            None => tracker.idle(),
+        }
+        Ok(())
     }
 
     /// Looks at the backups that another member makes.

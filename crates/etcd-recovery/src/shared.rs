@@ -1,15 +1,19 @@
 //! What the threads that make a member's backups share.
 
+use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
 use std::time::Duration;
 
 use kontiki_backups::Host;
+use kontiki_backups::heads::{Ownership, Writer};
 use kontiki_backups::scheduler::Schedule;
+use kontiki_history::Place;
 use kontiki_store::Store;
 use kontiki_sync::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
+use crate::bug::{self, planted};
 use crate::claim::{Claim, Standing};
 use crate::error::BackupError;
 use crate::names::Timeline;
@@ -164,6 +168,17 @@ impl BackupState {
         Ok(self.host.wait(self.store.read_barrier())??)
     }
 
+    /// Records in a directory that a file with the member's state follows. Call this after reading the file's content from the
+    /// store. False if the directory has files of another history; the member then chooses again.
+    pub fn may_add_to(&self, repository: &Repository) -> Result<bool, BackupError> {
+        // Clusters without a lineage share their directory.
+        if repository.name.branch.is_none() || repository.heads().advance(self)? != Ownership::Foreign {
+            return Ok(true);
+        }
+        self.chosen().take_if(|chosen| chosen.repository.name == repository.name);
+        Ok(false)
+    }
+
     /// The random numbers of the members' data directories, beginning with this member's.
     pub fn incarnations(&self) -> Result<Vec<u64>, BackupError> {
         self.host.wait(self.store.incarnations())?.ok_or(BackupError::NotTakingPart)
@@ -213,5 +228,30 @@ impl BackupState {
             let tenant = self.tenant.as_ref().map(|tenant| tenant.name.as_str());
             tracing::warn!(tenant, error = %problem, "{what}");
         }
+    }
+}
+
+impl Writer for BackupState {
+    type Error = BackupError;
+
+    fn descends_from(&self, places: &[Place]) -> Result<bool, BackupError> {
+        // Without a quorum, a member can still save its last changes.
+        if self.store.timelines().descends_from(places) || planted(bug::HEADS_NOT_CHECKED) {
+            return Ok(true);
+        }
+        self.catch_up()?;
+        Ok(self.store.timelines().descends_from(places))
+    }
+
+    fn place(&self) -> Result<Option<Place>, BackupError> {
+        Ok(self.store.timelines().place())
+    }
+
+    fn nonce(&self) -> u64 {
+        self.host.entropy.draw()
+    }
+
+    fn id(&self) -> Option<NonZeroU64> {
+        NonZeroU64::new(self.store.status().member_id)
     }
 }

@@ -8,12 +8,13 @@
 //! - [`omissions`] finds the tenants that a restore of all tenants would miss.
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_backups::retention::Retention;
 use kontiki_backups::scheduler::{Schedule, Scheduler, Subject, Survey, Task};
+use kontiki_code_size::CollectTree;
 use kontiki_store::tenants::{Host, Record, State};
 
 use crate::bug::{self, planted};
@@ -45,6 +46,8 @@ pub use member::Member;
 
 /// How often the member goes through its tenants.
 const ROUND: Duration = Duration::from_secs(1);
+/// How often the member checks that the destination still has what it has saved, such as after its volume was replaced.
+const PRESENCE_CHECK: Duration = Duration::from_secs(30);
 
 /// The name and the work of a thread, which returns when the member stops.
 pub type Thread = (&'static str, Box<dyn FnOnce() + Send>);
@@ -87,9 +90,14 @@ fn run(member: &dyn Member, logs: &ChangeLogs) {
     // Otherwise the scheduler would keep listing the change logs of dormant tenants, to look for gaps.
     let schedule = Schedule { changes_interval: None, ..member.schedule().clone() };
     let mut known: BTreeMap<u64, Known> = BTreeMap::new();
+    let mut checked = member.process().now();
     while member.pause(ROUND) {
         let Some(host) = member.tenants() else { continue };
         known.retain(|id, _| host.record(*id).is_some());
+        if !known.is_empty() && member.process().now() >= checked + PRESENCE_CHECK {
+            checked = member.process().now();
+            survey_missing(member, &mut known);
+        }
         for record in host.records().into_iter().filter(|record| !matches!(record.state, State::Restoring { .. })) {
             if member.is_stopping() {
                 return;
@@ -111,6 +119,17 @@ fn run(member: &dyn Member, logs: &ChangeLogs) {
                 scheduler.poll(&monitored::Monitored { host: &host, id: subject.record.id, subject });
             }
         }
+    }
+}
+
+/// Makes the tenants without a directory look at their backups now. A dormant one would otherwise wait for a whole interval.
+fn survey_missing(member: &dyn Member, known: &mut BTreeMap<u64, Known>) {
+    let present: BTreeSet<String> = match member.schedule().destination.list(&directory("")) {
+        Ok(listing) => listing.directories.into_iter().collect_set(),
+        Err(problem) => return member.failed("cannot check that the tenants' backups are still there", &problem),
+    };
+    for tenant in known.values_mut().filter(|tenant| tenant.name.as_ref().is_some_and(|name| !present.contains(name))) {
+        tenant.scheduler.survey_soon();
     }
 }
 
@@ -238,6 +257,9 @@ impl Subject for Tenant<'_> {
         // Before the snapshot, which must not be older than the beginning of its timeline.
         let recorded = self.logs.activity(id).timeline_in(&repository);
         let mut stream = member.process().wait(open.store().snapshot_stream())?.map_err(BackupError::NoSnapshot)?;
+        if !state.may_add_to(&repository)? {
+            return Ok(None);
+        }
         let header = *stream.header();
         let complete = past.and_then(|past| past.chain).filter(|chain| chain.last() == header.revision);
         let timeline = match recorded.or(complete.and_then(|chain| chain.base.name.timeline)) {

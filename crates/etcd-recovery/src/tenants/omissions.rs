@@ -12,7 +12,7 @@ use kontiki_store::tenants::{check_name, lineage};
 
 use super::directories::directory;
 use super::restore::{SavedCluster, cluster_of, newest_settings};
-use super::settings::SettingsDirectory;
+use super::settings::{SavedSettings, SettingsDirectory};
 use crate::error::BackupError;
 use crate::names::BackupName;
 use crate::repository::Repository;
@@ -100,4 +100,18 @@ fn newest_backups(
     }
     found.cold_sort_by_key(|(_, backup)| backup.time);
     Ok(found)
+}
+
+/// The names of the tenants that some settings list as served, and that have no complete backup.
+pub fn without_backups(
+    destination: &Arc<dyn Destination>,
+    settings: &SavedSettings,
+) -> Result<Vec<String>, BackupError> {
+    let mut names = Vec::new();
+    for tenant in settings.served() {
+        if newest_backups(destination, &tenant.name, u64::MAX, |id| lineage(id) != lineage(tenant.id))?.is_empty() {
+            names.push(tenant.name.clone());
+        }
+    }
+    Ok(names)
 }

@@ -75,7 +75,8 @@ fn is_responsible(member: &dyn Member, host: &Host) -> bool {
 /// Whether the destination needs no look.
 fn is_saved(member: &dyn Member, host: &Host, cluster: (u64, u64), written: Option<&mut Written>) -> bool {
     let Some(written) = written else { return false };
-    if written.cluster != cluster || member.process().now().saturating_sub(written.at) >= member.schedule().interval {
+    let trusted_for = member.schedule().interval.min(super::PRESENCE_CHECK);
+    if written.cluster != cluster || member.process().now().saturating_sub(written.at) >= trusted_for {
         return false;
     }
     // Most changes of the tenant directory are new backup tokens, which are not settings.

@@ -9,6 +9,7 @@ mod location;
 mod now;
 mod restore;
 mod source;
+mod timelines;
 mod verify;
 
 const EXAMPLES: &str = "\

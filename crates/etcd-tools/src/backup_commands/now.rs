@@ -6,6 +6,7 @@ use std::sync::Arc;
 use clap::Args;
 use kontiki_api::rpc::SnapshotRequest;
 use kontiki_backups::destination::{Destination, Subdirectory};
+use kontiki_backups::heads::Ownership;
 use kontiki_backups::retention::Retention;
 use kontiki_backups::time;
 use kontiki_cli::Failure;
@@ -18,12 +19,13 @@ use kontiki_etcd_recovery::repository::Repository;
 use kontiki_etcd_recovery::retention::{self, Expiry};
 use kontiki_etcd_recovery::save::Snapshot;
 use kontiki_etcd_recovery::{BackupError, keys, save, tenants};
-use kontiki_server::{BACKUP_BRANCH_HEADER, HISTORY_HEADER};
-use kontiki_store::SnapshotHeader;
+use kontiki_server::{BACKUP_BRANCH_HEADER, HISTORY_HEADER, TIMELINES_HEADER};
+use kontiki_store::{SnapshotHeader, SnapshotOrigin};
 use tonic::metadata::MetadataMap;
 
 use super::list;
 use super::location::LocationFlags;
+use super::timelines::RemoteHistory;
 
 /// The flags of `backup now`.
 #[derive(Args, Debug)]
@@ -64,15 +66,16 @@ pub fn run(args: NowArgs) -> Result<(), Failure> {
     // The connection has a thread of its own, so that it stays alive while this one waits for the destination.
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
     let runtime = runtime.map_err(|error| Failure::io(format!("cannot start the async runtime: {error}")))?;
-    let (connection, headers, mut blobs, mut first) = runtime.block_on(async {
+    let (context, connection, headers, mut blobs, mut first) = runtime.block_on(async {
         settings.discover().await?;
-        let connection = Context::new(settings)?.connect(0).await?;
+        let context = Context::new(settings)?;
+        let connection = context.connect(0).await?;
         let failed = |status: tonic::Status| connection.failure(&status);
         let (headers, mut blobs, _) =
             crate::download::with_notice(connection.maintenance().snapshot(SnapshotRequest {}).await.map_err(failed)?)
                 .into_parts();
         let first = blobs.message().await.map_err(failed)?;
-        Ok::<_, Failure>((connection, headers, blobs, first))
+        Ok::<_, Failure>((context, connection, headers, blobs, first))
     })?;
     let header = first.as_ref().and_then(|first| SnapshotHeader::at_start_of(&first.blob)).ok_or_else(|| {
         Failure::error("the endpoint is not a Kontiki member. To back up etcd, use `kontiki snapshot save`")
@@ -86,8 +89,9 @@ pub fn run(args: NowArgs) -> Result<(), Failure> {
             .map(|next| next.blob);
         Ok(blob.inspect(|blob| progress.advance(blob.len() as u64)))
     };
-    let repository = repository_for(&destination, &header, &headers).map_err(Failure::caused_by)?;
-    keys::check_command(&repository).map_err(Failure::caused_by)?;
+    let history =
+        RemoteHistory { runtime: &runtime, context: headers.contains_key(TIMELINES_HEADER).then_some(&context) };
+    let repository = repository_for(&destination, &header, &headers, &history).map_err(Failure::caused_by)?;
     let snapshot = Snapshot { header, estimate, timeline: None, last_change: None, token: None };
     let backup = save::save(&repository, &snapshot, &mut source).map_err(Failure::caused_by)?;
     drop(progress);
@@ -136,16 +140,25 @@ fn reach_member(settings: &mut Settings, file: &kontiki_etcd_member::flags::Sett
     }
 }
 
-/// The directory for a snapshot: that of its lineage, unless the cluster has gone back in time since the backups there.
+/// The directory for a snapshot: the branch of its lineage whose files are from its own past, or else a new one.
 fn repository_for(
     destination: &Arc<dyn Destination>,
     snapshot: &SnapshotHeader,
     headers: &MetadataMap,
+    history: &RemoteHistory<'_>,
 ) -> Result<Repository, BackupError> {
+    if snapshot.origin == SnapshotOrigin::Alone {
+        return Err(BackupError::NoLeader);
+    }
     let cluster = snapshot.cluster_id;
     let number = |name: &str| u64::from_str_radix(headers.get(name)?.to_str().ok()?, 16).ok();
     let Some(lineage) = number(HISTORY_HEADER) else {
-        return Ok(Repository::new(destination, RepositoryName { cluster, branch: None }));
+        let repository = Repository::new(destination, RepositoryName { cluster, branch: None });
+        return keys::check_command(&repository).map(|()| repository);
+    };
+    let accepts = |repository: &Repository| -> Result<bool, BackupError> {
+        keys::check_command(repository)?;
+        Ok(repository.heads().advance(history)? != Ownership::Foreign)
     };
     let mut names = Repository::branches(destination, cluster, lineage)?;
     // The member knows best which directory is its own. Otherwise it is probably the newest.
@@ -153,9 +166,13 @@ fn repository_for(
     for name in names.iter().rev() {
         let repository = Repository::open(destination, *name)?;
         let backups = repository.backups()?.good;
-        if !backups.iter().any(|it| it.name.revision > snapshot.revision && it.name.time < snapshot.taken_ms) {
+        // Files without heads can only be compared by their revisions.
+        let is_ahead =
+            backups.iter().any(|it| it.name.revision > snapshot.revision && it.name.time < snapshot.taken_ms);
+        if !is_ahead && accepts(&repository)? {
             return Ok(repository);
         }
     }
-    Ok(Repository::new(destination, RepositoryName { cluster, branch: Some(Branch::after(lineage, &names)) }))
+    let new = Repository::new(destination, RepositoryName { cluster, branch: Some(Branch::after(lineage, &names)) });
+    if accepts(&new)? { Ok(new) } else { Err(BackupError::OtherWriter(new.show())) }
 }

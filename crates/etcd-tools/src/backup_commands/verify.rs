@@ -7,6 +7,7 @@ use kontiki_cli::output::print_text;
 use kontiki_etcd_recovery::lineages::Lineage;
 use kontiki_etcd_recovery::plan::ranges;
 use kontiki_etcd_recovery::repository::Backup;
+use kontiki_etcd_recovery::tenants::omissions::without_backups;
 use kontiki_etcd_recovery::tenants::settings::SettingsDirectory;
 use kontiki_etcd_recovery::{BackupError, save, segment};
 
@@ -55,7 +56,7 @@ pub fn run(args: &VerifyArgs) -> Result<(), Failure> {
     }
 }
 
-/// Reads the saved settings of tenants. Returns the number of problems.
+/// Reads the saved settings of tenants, and checks that each tenant in the newest ones has a backup. Returns the number of problems.
 fn check_settings(location: &Location) -> Result<usize, Failure> {
     let destination = location.open(&location.address)?;
     let mut problems = 0;
@@ -63,7 +64,14 @@ fn check_settings(location: &Location) -> Result<usize, Failure> {
         let files = directory.files().map_err(Failure::caused_by)?.whole;
         for file in &files {
             match directory.read(file) {
-                Ok(_) if files.last() == Some(file) => print_text(&format!("ok: {}\n", directory.show(file)))?,
+                Ok(settings) if files.last() == Some(file) => {
+                    print_text(&format!("ok: {}\n", directory.show(file)))?;
+                    for name in without_backups(&destination, &settings).map_err(Failure::caused_by)? {
+                        problems += 1;
+                        let problem = BackupError::TenantWithoutBackup { name, settings: directory.show(file) };
+                        print_text(&format!("FAILED: {problem}\n"))?;
+                    }
+                }
                 Ok(_) => {}
                 // It has expired since it was listed.
                 Err(BackupError::Destination(error)) if error.is_not_found() => {}

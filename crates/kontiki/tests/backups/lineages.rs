@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use serde_json::Value;
 
 use super::{Folder, OFTEN, files_in, has, put, state, until};
-use crate::support::{Cluster, run};
+use crate::support::{Cluster, run, told};
 
 /// With these flags, a backup expires within seconds.
 const HASTY: [&str; 2] = ["--backup-interval=1s", "--backup-retention=1s"];
@@ -138,13 +138,14 @@ async fn a_directory_that_is_put_back_begins_a_branch() {
     let first_keys = state(&cluster, 0).await.0;
     cluster.kill(0);
 
-    // It overtakes the saved revisions before it looks at the place again, so only their content differs.
+    // It overtakes the saved revisions and compacts them before it looks at the place again, so nothing can be compared.
     std::fs::remove_dir_all(cluster.data_dir(0)).unwrap();
     std::fs::rename(aside, cluster.data_dir(0)).unwrap();
     cluster.add_flag(0, "--backup-to=".to_owned());
     cluster.start_all().await;
     put(&cluster, 0, "second", "1").await;
     let revision = put(&cluster, 0, "second", "2").await;
+    told(cluster.directory(), &["ctl", "--endpoints", &cluster.client_url(0), "compaction", &revision.to_string()]);
     cluster.kill(0);
     cluster.add_flag(0, folder.flag());
     cluster.start_all().await;
@@ -180,6 +181,31 @@ async fn a_copy_that_runs_beside_its_original_moves_to_another_directory() {
     saved.sort();
     assert_eq!(saved, [state(&clone, 0).await.0, state(&original, 0).await.0]);
     assert_eq!(folder.histories().len(), 2);
+}
+
+#[tokio::test]
+async fn a_copy_is_reported_and_its_manual_backups_expire_none_of_the_original() {
+    let folder = Folder::new();
+    let flags = [&folder.flag(), OFTEN, "--backup-interval=1s"];
+    let (mut original, first) = with_keys(&folder, Cluster::prepare(1, &flags), &["common"], &[]).await;
+    original.kill(0);
+    let mut clone = twin(&original, &[]);
+    copy(&original.data_dir(0), &clone.data_dir(0));
+    original.start_all().await;
+    clone.start_all().await;
+    put(&original, 0, "whose", "original").await;
+    has(&folder.now(&original, &[]), &format!("{first}/"));
+
+    let status = ["ctl", "status", "--endpoints", &original.client_url(0)];
+    let is_reported = async || {
+        // Its revision is ahead of all backups.
+        for _ in 0..2 {
+            put(&clone, 0, "whose", "clone").await;
+        }
+        has(&folder.now(&clone, &["--keep=1"]), &format!("{first}-2/"));
+        run(original.directory(), &status).1.contains("another copy of this cluster writes backups").then_some(())
+    };
+    until("the original reports the copy", is_reported).await;
 }
 
 #[tokio::test]

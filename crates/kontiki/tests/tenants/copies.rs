@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::Site;
-use crate::support::{refused, run, until};
+use crate::support::{refused, run, told, until};
 
 /// The value of the key in the backup that a restore chooses, unless it refuses to choose.
 fn restored_value(site: &Site, destination: &str) -> Option<String> {
@@ -70,4 +70,58 @@ async fn a_copy_neither_expires_nor_replaces_the_backups_of_the_originals_tenant
     let new = Site::start(1, &[]).await;
     let error = refused(new.cluster.directory(), &new.words(&format!("tenant restore shop --from {destination}")));
     assert_eq!(error.matches("--backup ").count(), 2, "a new cluster cannot know which one is meant: {error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_after_a_forced_recovery_has_nothing_of_the_lost_history() {
+    let directory = tempfile::tempdir().unwrap();
+    let destination = directory.path().to_str().unwrap();
+    let mut site = Site::start(3, &[&format!("--backup-to={destination}"), "--backup-changes-interval=1s"]).await;
+    site.insists("tenant create shop");
+    site.insists("ctl --tenant shop put key common");
+    let restore = format!("tenant restore trial --replace --keep 0s --from {destination} --of shop --latest");
+    let restored = |site: &Site| {
+        let succeeds = run(site.cluster.directory(), &site.words(&restore)).0.success();
+        if succeeds {
+            (site.get("trial", "key"), site.insists("ctl --tenant trial role list"))
+        } else {
+            Default::default()
+        }
+    };
+    until("the key is saved", || restored(&site).0 == "common");
+    told(site.cluster.directory(), &["ctl", "--endpoints", &site.cluster.client_url(0), "--tenant=shop", "get", "key"]);
+    site.cluster.kill(0);
+
+    // A role makes no revision, so the survivor's revisions are the same as those of the lost members.
+    site.insists("ctl --tenant shop role add lost");
+    until("the role is saved", || restored(&site).1.contains("lost"));
+    site.cluster.kill(1);
+    site.cluster.kill(2);
+    let (old, new) = (site.cluster.directory().join("old"), site.cluster.data_dir(0));
+    std::fs::rename(&new, &old).unwrap();
+    told(site.cluster.directory(), &["recover", "--data-dir", new.to_str().unwrap(), old.to_str().unwrap()]);
+    site.cluster.start_member(0).await;
+    site.insists("ctl --tenant shop role add later");
+    site.insists("ctl --tenant shop put key after");
+    until("the new key is saved", || restored(&site).0 == "after");
+    assert_eq!(restored(&site).1.trim(), "later");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dormant_tenant_whose_backups_have_disappeared_is_reported_and_saved_again() {
+    let directory = tempfile::tempdir().unwrap();
+    let destination = directory.path().to_str().unwrap();
+    let site = Site::start(1, &[&format!("--backup-to={destination}")]).await;
+    site.told("tenant create shop");
+    let verify = || run(directory.path(), &["backup", "verify", "--all", "--from", destination]);
+    let is_saved = || matches!(verify(), (status, out, _) if status.success() && out.contains("tenants/shop/") && out.contains("tenant-settings"));
+    until("the tenant is saved", is_saved);
+
+    site.cluster.pause(0);
+    std::fs::remove_dir_all(directory.path().join("tenants")).unwrap();
+    let (status, out, _) = verify();
+    assert!(!status.success() && out.contains("the tenant shop cannot be restored"), "{out}");
+    std::fs::remove_dir_all(directory.path().join("tenant-settings")).unwrap();
+    site.cluster.resume(0);
+    until("the tenant is saved again", is_saved);
 }

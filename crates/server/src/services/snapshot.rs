@@ -29,6 +29,10 @@ pub const HISTORY_HEADER: &str = "kontiki-history";
 pub const TENANTS_HEADER: &str = "kontiki-tenants";
 /// The header beside it with [`BackupFigures::branch`](kontiki_store::BackupFigures::branch), in hexadecimal.
 pub const BACKUP_BRANCH_HEADER: &str = "kontiki-backup-branch";
+/// In a request, this header asks for the store's current timelines instead of its state. In a response, it says that the
+/// member knows such requests.
+#[doc(hidden)]
+pub const TIMELINES_HEADER: &str = "kontiki-timelines";
 
 /// The headers that tell `kontiki backup now` where a snapshot belongs. etcd's messages have no field for that.
 pub(crate) fn headers(server: &Server) -> HeaderMap {
@@ -42,7 +46,7 @@ pub(crate) fn headers(server: &Server) -> HeaderMap {
     };
     let host = server.store.tenants().and_then(|tenants| tenants.running());
     let tenants = host.map(|host| (TENANTS_HEADER, host.figures().serving)).filter(|(_, count)| *count > 0);
-    [(HISTORY_HEADER, history.get()), (BACKUP_BRANCH_HEADER, u64::from(branch))]
+    [(HISTORY_HEADER, history.get()), (BACKUP_BRANCH_HEADER, u64::from(branch)), (TIMELINES_HEADER, 1)]
         .into_iter()
         .chain(tenants)
         .filter_map(header)
@@ -62,6 +66,19 @@ pub(crate) async fn serve(
         send(counters, responses, &response).await?;
     }
     Ok(())
+}
+
+/// Sends one blob with the history of everything that was committed before the call.
+pub(crate) async fn serve_timelines(
+    server: &Arc<Server>,
+    counters: &metrics::Call,
+    requests: &mut MessageReader,
+    responses: &mut ResponseStream,
+) -> Result<(), Status> {
+    let _: rpc::SnapshotRequest = only_request(counters, requests).await?;
+    server.store.read_barrier().await.map_err(errors::store)?;
+    let blob = server.store.timelines().encode().into();
+    send(counters, responses, &rpc::SnapshotResponse { blob, ..Default::default() }).await
 }
 
 /// A snapshot as a sequence of messages.
