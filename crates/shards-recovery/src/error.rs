@@ -75,6 +75,15 @@ pub enum BackupError {
         automatically"
     )]
     NewTimeline,
+    #[error("another copy of this cluster has just written to {0}")]
+    OtherWriter(String),
+    #[error(
+        "another copy of this cluster, such as a clone or the stores that a forced recovery has left behind, writes \
+         backups to {0}. Stop it, or change its --backup-to"
+    )]
+    SecondWriter(String),
+    #[error("cannot record the backup in the placement service: {0}")]
+    NotRecorded(Error),
     #[error("this store is no longer the leader of the placement service")]
     Deposed,
     #[error(transparent)]

@@ -5,6 +5,7 @@ use std::io::Read;
 use std::sync::Arc;
 
 use kontiki_backups::destination::{Destination, PART};
+use kontiki_backups::heads::Heads;
 use kontiki_backups::time::compact;
 use kontiki_backups::{Host, Interrupted};
 use kontiki_code_size::{ColdSort, CollectTree};
@@ -18,12 +19,14 @@ use crate::error::BackupError;
 /// The beginning of the name of a cluster's directory. Its ID follows.
 pub const DIRECTORY: &str = kontiki_cli::file_kinds::RANGES_DIRECTORY;
 
-/// The directory of a cluster.
+/// The directory of a cluster. Copies of a cluster have its ID too, so each *branch* of its history has a directory.
 #[derive(Clone, Debug)]
 pub struct Repository {
     pub host: Host,
     pub destination: Arc<dyn Destination>,
     pub cluster: u64,
+    /// Counted from 1.
+    pub branch: u32,
     pub thresholds: Thresholds,
 }
 
@@ -123,16 +126,29 @@ fn numbers<const N: usize>(name: &str, kind: &str) -> Option<[u64; N]> {
     parts.collect::<Option<Vec<u64>>>()?.try_into().ok()
 }
 
+fn directory_name(cluster: u64, branch: u32) -> String {
+    if branch == 1 { format!("{DIRECTORY}{cluster}") } else { format!("{DIRECTORY}{cluster}-{branch}") }
+}
+
+/// The cluster and the branch in the name of a directory.
+pub fn parse_directory(name: &str) -> Option<(u64, u32)> {
+    let numbers = name.strip_prefix(DIRECTORY)?;
+    let (cluster, branch) = numbers.split_once('-').unwrap_or((numbers, "1"));
+    let (cluster, branch) = (cluster.parse().ok()?, branch.parse().ok().filter(|branch| *branch > 0)?);
+    (directory_name(cluster, branch) == name).then_some((cluster, branch))
+}
+
 impl Repository {
     /// The clusters that have directories at a destination.
     pub fn all(host: &Host, destination: &Arc<dyn Destination>) -> Result<Vec<Repository>, BackupError> {
         let directories = destination.list("")?.directories;
-        let clusters = directories.iter().filter_map(|name| name.strip_prefix(DIRECTORY)?.parse().ok());
+        let clusters = directories.iter().filter_map(|name| parse_directory(name));
         Ok(clusters
-            .map(|cluster| Repository {
+            .map(|(cluster, branch)| Repository {
                 host: host.clone(),
                 destination: destination.clone(),
                 cluster,
+                branch,
                 thresholds: Thresholds::from_environment(),
             })
             .collect())
@@ -148,7 +164,26 @@ impl Repository {
     }
 
     pub fn directory(&self) -> String {
-        format!("{DIRECTORY}{}", self.cluster)
+        directory_name(self.cluster, self.branch)
+    }
+
+    /// Another branch of the same cluster.
+    pub fn with_branch(&self, branch: u32) -> Repository {
+        Repository { branch, ..self.clone() }
+    }
+
+    /// The branches of this cluster that have a directory, in order.
+    pub fn branches(&self) -> Result<Vec<u32>, BackupError> {
+        let directories = self.destination.list("")?.directories;
+        let all = directories.iter().filter_map(|name| parse_directory(name));
+        let mut own: Vec<u32> = all.filter(|(cluster, _)| *cluster == self.cluster).map(|(_, branch)| branch).collect();
+        own.cold_sort();
+        Ok(own)
+    }
+
+    /// The record of whose files it has.
+    pub fn heads(&self) -> Heads<'_> {
+        Heads::of(&*self.destination, &self.directory())
     }
 
     /// Names begin with the time, which is only for people.
@@ -172,8 +207,9 @@ impl Repository {
         self.path("changes", start, 0, ".timeline")
     }
 
+    /// Probes are in the first branch, where every store looks for them.
     pub fn probe_path(&self, number: u64) -> String {
-        format!("{}/probes/{number}", self.directory())
+        format!("{}/probes/{number}", directory_name(self.cluster, 1))
     }
 
     fn files(&self, directory: &str) -> Result<Vec<(String, u64)>, BackupError> {
@@ -236,7 +272,7 @@ impl Repository {
 
     /// The numbers of the probe files.
     pub fn probes(&self) -> Result<Vec<u64>, BackupError> {
-        Ok(self.files("probes")?.iter().filter_map(|(name, _)| name.parse().ok()).collect())
+        Ok(self.with_branch(1).files("probes")?.iter().filter_map(|(name, _)| name.parse().ok()).collect())
     }
 
     fn read<T>(&self, path: &str, read: impl FnOnce(&mut dyn Read) -> Result<T, FileError>) -> Result<T, BackupError> {

@@ -6,12 +6,14 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use kontiki_backups::heads::Ownership;
 use kontiki_backups::retention::Retention;
 use kontiki_code_size::{ColdSort, CollectTree};
 use kontiki_shards::backup::{CaptureError, Captured, Job, Manifest, Order, Outcome, Piece, Summary};
 use kontiki_shards::{Client, StoreId};
 use kontiki_txn::Timestamp;
 
+use super::branch::{Author, Branches};
 use super::timeline::{self, Files};
 use super::{layers, orders, retention};
 use crate::error::BackupError;
@@ -35,8 +37,8 @@ pub struct Plan {
     pub is_scheduled: bool,
     /// Use nothing of earlier backups.
     pub is_full: bool,
-    /// The stores write the layers. Otherwise this process fetches the rows and does.
-    pub by_stores: bool,
+    /// If that is a store, the stores write the layers. Otherwise this process fetches the rows and does.
+    pub author: Author,
     pub saved_ranges: AtomicU64,
     pub all_ranges: AtomicU64,
     /// True while it waits for the ranges, and not for the destination.
@@ -45,38 +47,56 @@ pub struct Plan {
 
 /// Makes a backup outside the schedule. With `keep`, only this many of its kind stay.
 pub fn now(repository: &Repository, client: &Client, plan: &Plan, keep: Option<u64>) -> Result<Summary, BackupError> {
-    let (_, made) = make(repository, client, plan)?;
+    let (repository, _, made) = make(repository, client, plan)?;
     let Some(keep) = keep else { return Ok(made) };
     let rule = Retention::newest(usize::try_from(keep).unwrap_or(usize::MAX));
-    match retention::apply(repository, rule, false) {
+    match retention::apply(&repository, rule, false) {
         Ok(removed) => Ok(Summary { removed, ..made }),
         Err(cause) => Err(BackupError::NotExpired { file: made.file, cause: Box::new(cause) }),
     }
 }
 
-pub fn make(repository: &Repository, client: &Client, plan: &Plan) -> Result<(Backup, Summary), BackupError> {
+/// Makes a backup in the cluster's own branch, which it returns too.
+pub fn make(known: &Repository, client: &Client, plan: &Plan) -> Result<(Repository, Backup, Summary), BackupError> {
+    let branches = Branches { repository: known, client, author: plan.author };
     let mut attempts = 1;
     loop {
-        match attempt(repository, client, plan) {
+        let mut repository = branches.select()?;
+        let mut outcome = attempt(&repository, client, plan, true);
+        // A manual backup is worth having even if placement accepts no writes. It then stays apart from recorded files.
+        if matches!(outcome, Err(BackupError::NotRecorded(_))) && !plan.is_scheduled {
+            if repository.heads().ownership(&branches)? != Ownership::Unrecorded {
+                repository = branches.unused()?;
+            }
+            outcome = attempt(&repository, client, plan, false);
+        }
+        match outcome {
             // A capture is lost with its store, and the raw keys of all ranges must be from one moment. The ranges of that store
             // have new leaders by now.
-            Err(problem @ (BackupError::StoreLost { .. } | BackupError::Capture(CaptureError::Discontinued(_))))
-                if attempts < ATTEMPTS =>
-            {
+            Err(
+                problem @ (BackupError::StoreLost { .. }
+                | BackupError::OtherWriter(_)
+                | BackupError::Capture(CaptureError::Discontinued(_))),
+            ) if attempts < ATTEMPTS => {
                 tracing::warn!(%problem, "restarting the backup");
                 attempts += 1;
             }
-            outcome => return outcome,
+            outcome => return outcome.map(|(backup, summary)| (repository, backup, summary)),
         }
     }
 }
 
-fn attempt(repository: &Repository, client: &Client, plan: &Plan) -> Result<(Backup, Summary), BackupError> {
+fn attempt(
+    repository: &Repository,
+    client: &Client,
+    plan: &Plan,
+    is_recorded: bool,
+) -> Result<(Backup, Summary), BackupError> {
     let host = &repository.host;
     let backups = repository.backups()?;
     let (base, previous) = base(repository, &backups, plan)?;
     // A command that writes the files itself may use any destination, whose files say nothing about the timeline of the stores.
-    if plan.by_stores {
+    if plan.author != Author::Command {
         host.wait(timeline::start(client, &backups, &repository.change_log()?))??;
     }
     let at = host.wait(client.timestamp())??;
@@ -88,7 +108,12 @@ fn attempt(repository: &Repository, client: &Client, plan: &Plan) -> Result<(Bac
     let (captured, head) = host.wait(Captured::take_after(client, host.entropy.draw(), at, RESOLVE_TIMEOUT))??;
     plan.is_capturing.store(false, Relaxed);
     let saving = Saving { repository, client, plan, captured: &captured, at, previous: &previous };
-    let pieces = host.wait(saving.all_ranges())?;
+    // The capture has waited for the transactions up to its timestamp.
+    let recorded = if is_recorded { Branches { repository, client, author: plan.author }.announce() } else { Ok(()) };
+    let pieces = match recorded {
+        Ok(()) => host.wait(saving.all_ranges())?,
+        Err(problem) => Err(problem),
+    };
     host.wait(captured.end())?;
 
     let backup = Backup { at, base, is_scheduled: plan.is_scheduled };
@@ -181,8 +206,12 @@ impl Saving<'_> {
             rereads: place as u64 % reread_one_in == self.captured.number % reread_one_in,
             recipients: self.repository.destination.recipients().to_owned(),
         };
-        let piece = if self.plan.by_stores {
-            match orders::give(&self.repository.host, self.client, store, &Order::Save(Box::new(job)), &drop).await? {
+        let piece = if self.plan.author != Author::Command {
+            let order = match self.repository.branch {
+                1 => Order::Save(Box::new(job)),
+                branch => Order::SaveInBranch(branch, Box::new(job)),
+            };
+            match orders::give(&self.repository.host, self.client, store, &order, &drop).await? {
                 Outcome::Saved(piece) => piece,
                 _ => return Err(BackupError::UnexpectedResponse),
             }

@@ -2,11 +2,13 @@
 //!
 //! - [`make`] makes one backup, for which [`layers`] saves each range, and [`retention`] removes old ones.
 //! - [`recorder`] saves the changes in between, along one [`timeline`].
+//! - [`branch`] keeps the files of a cluster apart from those of its copies.
 //! - [`service`] does all that in a running store. The stores give each other [`orders`], and check with [`agreement`] that they
 //!   use the same destination and keys.
 //! - [`duties`] tells the cluster's health whether the work is on schedule, and what can be restored.
 
 mod agreement;
+pub mod branch;
 mod duties;
 mod layers;
 pub mod make;

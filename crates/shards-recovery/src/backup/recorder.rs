@@ -7,8 +7,9 @@ use futures_util::future::{Either, select};
 use kontiki_backups::destination::write_generated;
 use kontiki_shards::backup::{Block, BlockWriter, HOLD_SERVICE};
 use kontiki_shards::{Client, Feed, Placement, Policy, Request, Response, Setting, Span, Store, TxnError};
-use kontiki_txn::{KeyError, Timestamp};
+use kontiki_txn::{KeyChange, KeyError, Timestamp};
 
+use super::branch::{Author, Branches};
 use super::duties::Monitor;
 use super::timeline::{self, Files};
 use crate::error::BackupError;
@@ -86,6 +87,30 @@ impl Context<'_> {
         Ok(Start { since: now, saved: now, timeline })
     }
 
+    fn next_changes(&self, feed: &mut Feed, timeline: Timestamp) -> Result<Vec<KeyChange>, BackupError> {
+        self.monitor.state().awaits_feed = true;
+        let batch = self.wait(feed.next());
+        self.monitor.state().awaits_feed = false;
+        match batch {
+            Ok(batch) => Ok(batch.changes),
+            Err(BackupError::Cluster(TxnError::Key(refusal))) if matches!(*refusal, KeyError::TooOld { .. }) => {
+                Err(BackupError::ChangesCollected)
+            }
+            // A discontinuity is no failure.
+            Err(problem) => Err(self.read_decisions(timeline).err().filter(is_new_timeline).unwrap_or(problem)),
+        }
+    }
+
+    /// Also fails if the timeline has ended. Called after a segment's last timestamp was taken, this keeps it within the timeline.
+    fn read_decisions(&self, timeline: Timestamp) -> Result<Vec<(Bytes, Bytes)>, BackupError> {
+        let settings = self.policy_settings()?;
+        if Policy::read(&settings).timeline_start() != timeline {
+            return Err(BackupError::NewTimeline);
+        }
+        let decisions = settings.into_iter().filter(|setting| Policy::is_decision(&setting.key));
+        Ok(decisions.map(|setting| (setting.key, setting.value)).collect())
+    }
+
     fn policy_settings(&self) -> Result<Vec<Setting>, BackupError> {
         match self.wait(self.client.call(Request::Placement(Placement::Settings(Policy::span()))))? {
             Response::Settings(_, settings) => Ok(settings),
@@ -148,7 +173,7 @@ impl<'s> Recorder<'s> {
         {
             self.read_changes()?;
         }
-        let decisions = self.read_decisions()?;
+        let decisions = self.context.read_decisions(self.timeline)?;
         // Until the segments reach a new backup, the listing would show a gap before it.
         let is_behind_backup = self.saved.physical() <= store.backup_status().last_success_ms;
         let has_news = self.has_changes || decisions != self.decisions || is_behind_backup;
@@ -164,17 +189,7 @@ impl<'s> Recorder<'s> {
 
     fn read_changes(&mut self) -> Result<(), BackupError> {
         let Context { monitor, repository, .. } = self.context;
-        monitor.state().awaits_feed = true;
-        let batch = self.context.wait(self.feed.next());
-        monitor.state().awaits_feed = false;
-        let changes = match batch {
-            Ok(batch) => batch.changes,
-            Err(BackupError::Cluster(TxnError::Key(refusal))) if matches!(*refusal, KeyError::TooOld { .. }) => {
-                return Err(BackupError::ChangesCollected);
-            }
-            // A discontinuity is no failure.
-            Err(problem) => return Err(self.read_decisions().err().filter(is_new_timeline).unwrap_or(problem)),
-        };
+        let changes = self.context.next_changes(&mut self.feed, self.timeline)?;
         if !changes.is_empty() {
             self.open.add(&Block::Changes(changes));
             self.has_changes = true;
@@ -183,14 +198,17 @@ impl<'s> Recorder<'s> {
         Ok(())
     }
 
-    /// Also fails if the timeline has ended. Called after a segment's last timestamp was taken, this keeps it within the timeline.
-    fn read_decisions(&self) -> Result<Vec<(Bytes, Bytes)>, BackupError> {
-        let settings = self.context.policy_settings()?;
-        if Policy::read(&settings).timeline_start() != self.timeline {
-            return Err(BackupError::NewTimeline);
+    /// Waits until every transaction up to a timestamp has been decided. A large segment is written before the feed gets there.
+    fn await_decisions(&self, until: Timestamp) -> Result<(), BackupError> {
+        if self.feed.resolved() >= until {
+            return Ok(());
         }
-        let decisions = settings.into_iter().filter(|setting| Policy::is_decision(&setting.key));
-        Ok(decisions.map(|setting| (setting.key, setting.value)).collect())
+        let mut last_moment = self.context.client.feed(&Span::default(), Timestamp(until.0 - 1));
+        last_moment.stop_at(until);
+        while last_moment.resolved() < until {
+            self.context.next_changes(&mut last_moment, self.timeline)?;
+        }
+        Ok(())
     }
 
     fn write_segment(&mut self, until: Timestamp, decisions: Vec<(Bytes, Bytes)>) -> Result<(), BackupError> {
@@ -198,6 +216,8 @@ impl<'s> Recorder<'s> {
         let Response::Cluster(status) = self.context.wait(client.call(Request::Placement(Placement::Cluster)))? else {
             return Err(BackupError::UnexpectedResponse);
         };
+        self.await_decisions(until)?;
+        Branches { repository, client, author: Author::Store(self.context.store.id()) }.announce()?;
         self.context.wait(timeline::announce(client, Files::Changes, until))?;
         let segment = Segment { after: self.saved, until };
         let path = repository.segment_path(&segment);

@@ -3,20 +3,22 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::Bytes;
+use kontiki_backups::heads::OtherWriters;
 use kontiki_backups::retention::Retention;
 use kontiki_backups::scheduler::{self, Backoff, Schedule, Scheduler, Survey, Task};
 use kontiki_backups::time::milliseconds;
 use kontiki_backups::{Host, Interrupted};
-use kontiki_shards::backup::{Order, Outcome, Subject};
+use kontiki_shards::backup::{Job, Order, Outcome, Subject};
 use kontiki_shards::{Client, DiscontinuityCause, Error, Store};
 use kontiki_sync::{Mutex, MutexGuard};
 use kontiki_txn::Timestamp;
 use tokio::sync::watch;
 
+use super::branch::{Author, Branches};
 use super::duties::{Listing, Monitor};
 use super::make::{self, Plan};
 use super::recorder::{Context, LEADER_CHECK, READ_INTERVAL, Recorder, is_in_charge};
@@ -53,6 +55,7 @@ struct Orders {
 /// How far this store has recorded the changes.
 #[derive(Clone, Copy)]
 struct Recording {
+    branch: u32,
     /// The changes continue without a gap from every backup at or after this timestamp.
     since: Timestamp,
     saved: Timestamp,
@@ -61,7 +64,11 @@ struct Recording {
 struct Service {
     store: Store,
     client: Client,
-    repository: Repository,
+    /// The first branch of the cluster's backups.
+    first: Repository,
+    /// The branch that was last found to be the cluster's own.
+    branch: AtomicU32,
+    other_writers: Mutex<OtherWriters>,
     schedule: Schedule,
     orders: Mutex<Orders>,
     recording: Mutex<Option<Recording>>,
@@ -83,16 +90,19 @@ pub async fn run(host: Host, store: Store, client: Client, schedule: Schedule) {
     store.backup_status().interval_ms = milliseconds(schedule.interval);
     store.backup_status().changes_interval_ms = schedule.changes_interval.map_or(0, milliseconds);
     store.backup_status().recipients = schedule.destination.recipients().to_owned();
-    let repository = Repository {
+    let first = Repository {
         host: host.clone(),
         destination: schedule.destination.clone(),
         cluster: store.cluster(),
+        branch: 1,
         thresholds: store.thresholds(),
     };
     let service = Arc::new(Service {
         store,
         client,
-        repository,
+        first,
+        branch: AtomicU32::new(1),
+        other_writers: Mutex::default(),
         schedule,
         orders: Mutex::default(),
         recording: Mutex::default(),
@@ -102,7 +112,7 @@ pub async fn run(host: Host, store: Store, client: Client, schedule: Schedule) {
     service.store.report_backups_with(move || {
         let service = weak.upgrade()?;
         service.observe();
-        Some(service.monitor.report(&service.store, &service.repository, &service.schedule))
+        Some(service.monitor.report(&service.store, &service.repository(), &service.schedule))
     });
     let weak = Arc::downgrade(&service);
     service.store.handle_backups_with(move |order| {
@@ -125,26 +135,69 @@ pub async fn run(host: Host, store: Store, client: Client, schedule: Schedule) {
 
 impl Service {
     fn host(&self) -> &Host {
-        &self.repository.host
+        &self.first.host
     }
 
-    fn context(&self) -> Context<'_> {
-        Context { store: &self.store, client: &self.client, repository: &self.repository, monitor: &self.monitor }
+    fn repository(&self) -> Repository {
+        self.first.with_branch(self.branch.load(Relaxed))
+    }
+
+    /// Looks for the cluster's own branch again. If there is none, this is the one that the next file begins.
+    fn select_repository(&self) -> Result<Repository, BackupError> {
+        let selected = self.branches(&self.repository()).select()?;
+        self.branch.store(selected.branch, Relaxed);
+        Ok(selected)
+    }
+
+    fn author(&self) -> Author {
+        Author::Store(self.store.id())
+    }
+
+    fn branches<'s>(&'s self, repository: &'s Repository) -> Branches<'s> {
+        Branches { repository, client: &self.client, author: self.author() }
+    }
+
+    fn context<'s>(&'s self, repository: &'s Repository) -> Context<'s> {
+        Context { store: &self.store, client: &self.client, repository, monitor: &self.monitor }
+    }
+
+    /// The branch whose backups this store reports. One that is not in charge must not depend on placement for that.
+    fn surveyed_repository(&self) -> Result<Repository, BackupError> {
+        if is_in_charge(&self.store) {
+            return self.select_repository();
+        }
+        let known = self.repository();
+        let has_choice = known.branches()?.iter().any(|branch| *branch != known.branch);
+        let Some(Ok(Some(own))) = has_choice.then(|| self.branches(&known).find_own()) else { return Ok(known) };
+        self.branch.store(own.branch, Relaxed);
+        Ok(own)
+    }
+
+    /// Reports a copy of the cluster that keeps writing to the destination.
+    fn look_for_other_writers(&self, own: &Repository) -> Result<(), BackupError> {
+        let others = own.branches()?.into_iter().filter(|branch| *branch != own.branch);
+        let directories: Vec<String> = others.map(|branch| own.with_branch(branch).directory()).collect();
+        // No lock is held while the destination is asked.
+        let mut writers = std::mem::take(&mut *self.other_writers.lock());
+        let found = writers.find(&*own.destination, &directories, self.host().now());
+        *self.other_writers.lock() = writers;
+        self.note(Subject::OtherWriter, found.map(BackupError::SecondWriter).as_ref());
+        Ok(())
     }
 
     fn observe(&self) {
         self.monitor.observe(self.host().now(), is_in_charge(&self.store));
         let recording = *self.recording();
-        if let (Some(listing), Some(Recording { since, saved })) = (&mut self.monitor.state().listing, recording) {
+        if let (Some(listing), Some(Recording { since, saved, .. })) = (&mut self.monitor.state().listing, recording) {
             listing.extend(since, saved);
         }
     }
 
     /// Finds out what can be restored, if the backups have changed. A failure only leaves that unknown.
-    fn take_inventory(&self, backups: &[Backup]) {
+    fn take_inventory(&self, repository: &Repository, backups: &[Backup]) {
         let is_known = self.monitor.state().listing.as_ref().is_some_and(|listing| listing.backups == backups);
         if !is_known {
-            let listing = self.repository.change_log().ok().map(|log| Listing::new(backups.to_vec(), &log, false));
+            let listing = repository.change_log().ok().map(|log| Listing::new(backups.to_vec(), &log, false));
             self.monitor.state().listing = listing;
         }
     }
@@ -165,6 +218,7 @@ impl Service {
             Subject::Changes => "Cannot save changes to the change log",
             Subject::Removal => "Cannot remove expired backups",
             Subject::Sharing => "The backup destination is not shared",
+            Subject::OtherWriter => "The backup destination has a second writer",
         };
         let problem = problem.to_string();
         tracing::error!(problem, "{}", what.to_lowercase());
@@ -175,21 +229,13 @@ impl Service {
     async fn answer(self: Arc<Self>, order: &[u8]) -> Result<Bytes, Error> {
         let begun = match Order::decode(order).map_err(|fault| Error::Invalid(fault.to_string()))? {
             Order::Recipients => {
-                return Ok(Outcome::Recipients(self.repository.destination.recipients().to_owned()).encode());
+                return Ok(Outcome::Recipients(self.first.destination.recipients().to_owned()).encode());
             }
-            Order::Probe(number) => self.begin((number, 0), false, move |service, _| {
-                Ok(agreement::look_for_probe(&service.repository, number)?)
-            }),
-            Order::Save(job) => {
-                // A store that has restarted no longer has the capture.
-                let range = job.range.id;
-                let mark = self.store.captured_mark(job.capture, range).ok_or(Error::RangeNotFound { range })?;
-                self.begin((job.capture, range.0), false, move |service, _| {
-                    let piece =
-                        layers::save(&service.repository, &service.client, service.store.id(), *job, Some(mark))?;
-                    Ok(Outcome::Saved(piece))
-                })
+            Order::Probe(number) => {
+                self.begin((number, 0), false, move |service, _| Ok(agreement::look_for_probe(&service.first, number)?))
             }
+            Order::Save(job) => self.begin_saving(1, *job)?,
+            Order::SaveInBranch(branch, job) => self.begin_saving(branch, *job)?,
             Order::Now { number, is_full, keep } => {
                 self.begin((number, 0), is_full, move |service, plan| service.make_now(plan, keep))
             }
@@ -202,6 +248,16 @@ impl Service {
             Some(Ok(ended)) => Ok(ended.clone().unwrap_or_else(working).encode()),
             Some(Err(_)) => Err(Error::Unavailable("the store is stopping".to_owned())),
         }
+    }
+
+    /// Fails if this store has restarted, and so no longer has the capture.
+    fn begin_saving(self: &Arc<Self>, branch: u32, job: Job) -> Result<Result<Work, Interrupted>, Error> {
+        let range = job.range.id;
+        let mark = self.store.captured_mark(job.capture, range).ok_or(Error::RangeNotFound { range })?;
+        Ok(self.begin((job.capture, range.0), false, move |service, _| {
+            let repository = service.first.with_branch(branch);
+            Ok(Outcome::Saved(layers::save(&repository, &service.client, service.store.id(), job, Some(mark))?))
+        }))
     }
 
     /// Begins an order on a thread of its own, unless that was done before.
@@ -222,7 +278,8 @@ impl Service {
             return Ok(work.clone());
         }
         let (ended, outcome) = watch::channel(None);
-        let work = Work { plan: Arc::new(Plan { is_full, by_stores: true, ..Plan::default() }), outcome, asked: now };
+        let work =
+            Work { plan: Arc::new(Plan { is_full, author: self.author(), ..Plan::default() }), outcome, asked: now };
         let service = Arc::clone(self);
         let plan = Arc::clone(&work.plan);
         let carry_out = move || {
@@ -238,9 +295,9 @@ impl Service {
     }
 
     fn make_now(&self, plan: &Plan, keep: Option<u64>) -> Result<Outcome, BackupError> {
-        agreement::compare_keys(self.context())?;
-        agreement::probe_destination(self.context())?;
-        let made = make::now(&self.repository, &self.client, plan, keep)?;
+        agreement::compare_keys(self.context(&self.first))?;
+        agreement::probe_destination(self.context(&self.first))?;
+        let made = make::now(&self.repository(), &self.client, plan, keep)?;
         self.store.backup_status().last_success_ms = made.backup.physical();
         Ok(Outcome::Made(made))
     }
@@ -269,7 +326,7 @@ impl Service {
             } else if !backoff.is_waiting(self.host().now()) {
                 let Err(problem) = self.record(interval, &mut has_gap, &mut backoff);
                 *self.recording() = None;
-                if !matches!(problem, BackupError::NewTimeline | BackupError::Deposed) {
+                if !matches!(problem, BackupError::NewTimeline | BackupError::Deposed | BackupError::OtherWriter(_)) {
                     has_gap |= matches!(problem, BackupError::ChangesCollected);
                     self.note(Subject::Changes, Some(&problem));
                     backoff.fail(self.host().now(), LONGEST_RETRY);
@@ -287,18 +344,21 @@ impl Service {
         has_gap: &mut bool,
         backoff: &mut Backoff,
     ) -> Result<std::convert::Infallible, BackupError> {
-        let context = self.context();
+        let context = self.context(&self.first);
         // This comes before everything that can fail, so that the changes wait and their age is reported.
         let held = context.renew_hold()?;
         if self.store.backup_status().saved_until_ms == 0 {
             self.store.backup_status().saved_until_ms = held.physical();
         }
         agreement::compare_keys(context)?;
+        let repository = self.select_repository()?;
+        let context = self.context(&repository);
         let start = context.find_start(held, *has_gap)?;
         let mut recorder = Recorder::new(context, &start);
         let publish = |recorder: &Recorder<'_>| {
             self.store.backup_status().saved_until_ms = recorder.safe_until().physical();
-            *self.recording() = Some(Recording { since: start.since, saved: recorder.saved });
+            *self.recording() =
+                Some(Recording { branch: repository.branch, since: start.since, saved: recorder.saved });
         };
         publish(&recorder);
         loop {
@@ -318,7 +378,7 @@ impl Service {
 }
 
 impl scheduler::Subject for Service {
-    type Backup = Backup;
+    type Backup = (Repository, Backup);
     type Error = BackupError;
     type Role = (bool, Option<Timestamp>);
 
@@ -326,11 +386,13 @@ impl scheduler::Subject for Service {
         (is_in_charge(&self.store), self.earliest_backup())
     }
 
-    fn survey(&self) -> Result<Survey<Backup>, BackupError> {
-        let backups = self.repository.backups().inspect_err(|_| self.monitor.state().listing = None)?;
+    fn survey(&self) -> Result<Survey<Self::Backup>, BackupError> {
+        let known = self.branch.load(Relaxed);
+        let listed = self.surveyed_repository().and_then(|repository| Ok((repository.backups()?, repository)));
+        let (backups, repository) = listed.inspect_err(|_| self.monitor.state().listing = None)?;
         let newest_ms = backups.last().map_or(0, |newest| newest.at.physical());
         let before_ms = std::mem::replace(&mut self.store.backup_status().last_success_ms, newest_ms);
-        if before_ms > 0 && newest_ms == 0 {
+        if before_ms > 0 && newest_ms == 0 && repository.branches()?.iter().all(|branch| *branch == known) {
             self.note(Subject::Backups, Some(&BackupError::BackupsGone));
         }
         // The changes must begin before the backup, or they would not continue it. But if they fail, backups go on.
@@ -339,25 +401,28 @@ impl scheduler::Subject for Service {
             earliest.is_none() && !self.store.backup_status().problems.contains_key(&Subject::Changes);
         if !is_in_charge(&self.store) || awaits_recorder {
             self.note(Subject::Sharing, None);
+            self.note(Subject::OtherWriter, None);
             self.monitor.state().listing = None;
             return Ok(Survey::Standby);
         }
-        self.take_inventory(&backups);
+        self.take_inventory(&repository, &backups);
+        self.look_for_other_writers(&repository)?;
         let now = self.host().wait(self.client.timestamp())??;
         let Some(last) = backups.iter().rfind(|backup| backup.is_scheduled && Some(backup.at) >= earliest) else {
             return Ok(Survey::NoBackup);
         };
-        Ok(Survey::Newest { backup: *last, age: Duration::from_millis(now.physical().abs_diff(last.at.physical())) })
+        let age = Duration::from_millis(now.physical().abs_diff(last.at.physical()));
+        Ok(Survey::Newest { backup: (repository, *last), age })
     }
 
     /// Files can be deleted, or written while the destination was not mounted.
-    fn find_gap(&self, newest: &Backup) -> Result<Option<BackupError>, BackupError> {
+    fn find_gap(&self, (repository, newest): &Self::Backup) -> Result<Option<BackupError>, BackupError> {
         // This is read before the files are listed, so they must reach it.
         let Some(recording) = *self.recording() else { return Ok(None) };
-        if recording.saved <= newest.at || recording.since > newest.at {
+        if recording.branch != repository.branch || recording.saved <= newest.at || recording.since > newest.at {
             return Ok(None);
         }
-        let log = self.repository.change_log()?;
+        let log = repository.change_log()?;
         let reached = log.reach(newest);
         let backups = self.monitor.state().listing.as_ref().map(|listing| listing.backups.clone());
         let listing = backups.map(|backups| Listing::new(backups, &log, reached < recording.saved));
@@ -365,25 +430,29 @@ impl scheduler::Subject for Service {
         Ok((reached < recording.saved).then_some(BackupError::ChangesGone(reached)))
     }
 
-    fn back_up(&self) -> Result<Option<Backup>, BackupError> {
-        agreement::compare_keys(self.context())?;
-        match agreement::probe_destination(self.context()) {
+    fn back_up(&self) -> Result<Option<Self::Backup>, BackupError> {
+        agreement::compare_keys(self.context(&self.first))?;
+        match agreement::probe_destination(self.context(&self.first)) {
             // A backup in the directory of one store is better than none.
             Err(problem @ BackupError::NotShared { .. }) => self.note(Subject::Sharing, Some(&problem)),
             Err(problem) => return Err(problem),
             Ok(()) => self.note(Subject::Sharing, None),
         }
-        let plan = Arc::new(Plan { is_scheduled: true, by_stores: true, ..Plan::default() });
+        let plan = Arc::new(Plan { is_scheduled: true, author: self.author(), ..Plan::default() });
         self.monitor.state().plan = Arc::downgrade(&plan);
-        let (backup, made) = make::make(&self.repository, &self.client, &plan)?;
+        let (repository, backup, made) = make::make(&self.repository(), &self.client, &plan)?;
         self.store.backup_status().last_success_ms = backup.at.physical();
         self.monitor.state().backup.succeeded = Some(self.host().now());
         tracing::info!(file = made.file, ranges = made.ranges, bytes = made.written, "saved and verified a backup");
-        Ok(Some(backup))
+        Ok(Some((repository, backup)))
     }
 
-    fn expire(&self, rule: Retention, _: &Backup) -> Result<(), BackupError> {
-        retention::apply(&self.repository, rule, true).map(drop)
+    fn expire(&self, rule: Retention, (repository, _): &Self::Backup) -> Result<(), BackupError> {
+        // A copy of the cluster may have taken over the directory during the backup.
+        if self.branches(repository).find_own()?.is_none_or(|own| own.branch != repository.branch) {
+            return Ok(());
+        }
+        retention::apply(repository, rule, true).map(drop)
     }
 
     fn report(&self, task: Task, failure: Option<&BackupError>) {

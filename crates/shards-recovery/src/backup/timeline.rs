@@ -4,9 +4,9 @@
 //! destruction of a span each end one, and placement records that. The change log then begins anew after a gap, so no restore can
 //! apply changes of the new timeline to a backup of the old one.
 //!
-//! A timeline also ends when all disks are put back to an earlier time, as with the snapshots of virtual machines. Nothing in the
-//! cluster knows that. So segments and backups are announced in placement before they are written, and a file that
-//! placement has not heard of shows that the cluster has forgotten some of its past.
+//! A cluster whose disks were put back to an earlier time moves to another [branch](super::branch). That needs heads, which
+//! earlier releases do not write. They only announce the timestamp of each file in placement, and this release does so too,
+//! for the sake of a rollback. A file that placement has not heard of begins a new timeline.
 
 use bytes::Bytes;
 use kontiki_shards::{Client, Decision, Placement, Request, Response, Span};

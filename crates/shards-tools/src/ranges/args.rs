@@ -369,6 +369,9 @@ pub(super) struct SourceArgs {
     /// ID of the cluster whose backups to use, if the destination contains backups of several clusters
     #[arg(long, value_name = "ID")]
     pub cluster: Option<u64>,
+    /// Number of the branch to use, if copies of the cluster have written to the same destination
+    #[arg(long, value_name = "NUMBER")]
+    pub branch: Option<u32>,
     #[command(flatten)]
     pub destination: DestinationArgs,
 }

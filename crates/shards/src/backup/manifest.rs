@@ -110,6 +110,8 @@ pub enum Order {
     Recipients,
     /// Look for the probe file with this random number, which another store has just written.
     Probe(u64),
+    /// Like [`Order::Save`], for a later branch of the cluster's backups than the first.
+    SaveInBranch(u32, Box<Job>),
 }
 
 /// What has become of an order.

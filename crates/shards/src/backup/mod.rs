@@ -80,4 +80,6 @@ pub enum Subject {
     Removal,
     /// The check that all stores reach the same destination.
     Sharing,
+    /// The check that no copy of the cluster writes to the destination.
+    OtherWriter,
 }

@@ -18,12 +18,9 @@ fn files(dir: &Path) -> Vec<PathBuf> {
 
 /// Waits until the changes up to a timestamp are at a destination.
 pub(super) async fn until_saved(terminal: &Terminal, from: &str, at: Timestamp) {
-    let reaches = |list: &Value| {
-        let end = list["clusters"][0]["restorable"]
-            .as_array()
-            .and_then(|spans| spans.last()?["to"]["timestamp"].as_str()?.parse().ok());
-        end >= Some(at.0)
-    };
+    let end = |branch: &Value| branch["restorable"].as_array()?.last()?["to"]["timestamp"].as_str()?.parse().ok();
+    let reaches =
+        |list: &Value| list["clusters"].as_array().is_some_and(|all| all.iter().any(|it| end(it) >= Some(at.0)));
     terminal.until(&format!("backups list {from}"), reaches).await;
 }
 

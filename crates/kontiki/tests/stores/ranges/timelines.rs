@@ -1,6 +1,6 @@
 //! Point-in-time recovery across the events that a change log cannot simply follow.
 
-use kontiki_shards::{Client, Operation, Scope, Span};
+use kontiki_shards::{Client, Operation, Placement, Request, Response, Scope, Span};
 use kontiki_txn::{Timestamp, key};
 
 use super::destinations::until_saved;
@@ -46,8 +46,8 @@ async fn moments_before_and_after_a_forced_recovery_are_restored_without_mixing(
     let after = commit(&cluster.client, &[("a", "90"), ("b", "10")]).await;
     until_saved(&cluster.terminal, &from, after).await;
 
-    assert_eq!(restored_state(&from, before).await, "a=60 b=0 lost=40");
-    assert_eq!(restored_state(&from, after).await, "a=90 b=10");
+    assert_eq!(restored_state(&format!("{from} --branch 1"), before).await, "a=60 b=0 lost=40");
+    assert_eq!(restored_state(&format!("{from} --branch 2"), after).await, "a=90 b=10");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -127,8 +127,45 @@ async fn a_manual_backup_that_the_disks_have_forgotten_is_not_continued() {
     until_saved(&cluster.terminal, &from, cluster.client.timestamp().await.unwrap()).await;
     let after = commit(&cluster.client, &[("a", "90"), ("b", "10")]).await;
     until_saved(&cluster.terminal, &from, after).await;
-    assert_eq!(restored_state(&from, after).await, "a=90 b=10");
-    assert!(cluster.terminal.text(&format!("backups list {from}")).await.contains("A new timeline started"));
+    assert_eq!(restored_state(&format!("{from} --branch 2"), after).await, "a=90 b=10");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_clone_with_the_same_destination_gets_a_branch_and_is_reported() {
+    let dir = tempfile::tempdir().unwrap();
+    let from = format!("--from {}", dir.path().display());
+    let flags = [&format!("--backup-to={}", dir.path().display()), OFTEN, "--backup-interval=2s"];
+    let mut original = Operated::start(1, &flags).await;
+    let shop = keyspace(&original, "shop").await;
+    until_saved(&original.terminal, &from, commit(&shop, &[("a", "100")]).await).await;
+    original.kill(1);
+    let mut clone = Operated::start(1, &[]).await;
+    clone.kill(1);
+    let data_dirs = [original.stores[0].data_dir(), clone.stores[0].data_dir()];
+    std::fs::remove_dir_all(&data_dirs[1]).unwrap();
+    assert!(std::process::Command::new("cp").arg("-a").args(data_dirs).status().unwrap().success());
+
+    original.stores[0].start(&flags);
+    original.terminal.until("put --txn --keyspace shop a 60", |_| true).await;
+    until_saved(&original.terminal, &from, original.client.timestamp().await.unwrap()).await;
+    // A clone that can reach its original refuses to start.
+    original.kill(1);
+    clone.stores[0].start(&flags);
+    until_saved(&clone.terminal, &format!("{from} --branch 2"), Timestamp::ZERO).await;
+    original.stores[0].start(&flags);
+    let is_reported = |status: &serde_json::Value| status.to_string().contains("has a second writer");
+    original.terminal.until("", is_reported).await;
+    clone.kill(1);
+    let last = commit(&shop, &[("b", "40")]).await;
+    until_saved(&original.terminal, &format!("{from} --branch 1"), last).await;
+
+    let new = Operated::start(1, &[]).await;
+    new.terminal.refuses(&format!("backups restore {from}"), "--branch 2").await;
+    // A running cluster knows which branch is its own.
+    original.terminal.text(&format!("backups restore {from} --keyspace shop --into own")).await;
+    assert_eq!(state(&keyspace(&original, "own").await, None).await.unwrap(), "a=60 b=40");
+    new.terminal.text(&format!("backups restore {from} --branch 2")).await;
+    assert_eq!(state(&new.client.clone().with_keyspace(1).unwrap(), None).await.unwrap(), "a=100");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -147,4 +184,25 @@ async fn a_keyspace_rollback_that_would_fill_the_store_changes_nothing() {
     let restore = format!("backups restore {from} --time {large} --keyspace shop --replace");
     cluster.terminal.refuses(&restore, "too close to its quota").await;
     assert!(state(&shop, None).await.unwrap().ends_with("later=kept"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restored_cluster_keeps_one_branch_and_few_records_of_its_files() {
+    let dir = tempfile::tempdir().unwrap();
+    let to = |name: &str| format!("--backup-to={}", dir.path().join(name).display());
+    let from = |name: &str| format!("--from {}", dir.path().join(name).display());
+    let source = Operated::start(1, &[&to("source"), OFTEN]).await;
+    until_saved(&source.terminal, &from("source"), commit(&source.client, &[("a", "1")]).await).await;
+    source.terminal.text("backups now").await;
+    let restored = Operated::start(1, &[&to("restored"), OFTEN]).await;
+    until_saved(&restored.terminal, &from("restored"), Timestamp::ZERO).await;
+    restored.terminal.text(&format!("backups restore {}", from("source"))).await;
+    for _ in 0..20 {
+        restored.terminal.text("backups now").await;
+    }
+    let listed = restored.terminal.json(&format!("backups list {}", from("restored"))).await;
+    assert_eq!(listed["clusters"].as_array().unwrap().len(), 1, "{listed}");
+    let request = Request::Placement(Placement::Settings(Span::with_prefix(b"/kontiki/backups/places/")));
+    let Ok(Response::Settings(_, places)) = restored.client.call(request).await else { panic!("no settings") };
+    assert!((2..15).contains(&places.len()), "{places:?}");
 }

@@ -222,8 +222,13 @@ fn every_promised_moment_can_be_restored_after_any_retention() {
     let mut coverage = Coverage::default();
     for seed in 0..100 {
         let memory = Arc::new(Memory::default());
-        let repository =
-            Repository { host: Host::real(), destination: memory.clone(), cluster: 1, thresholds: Default::default() };
+        let repository = Repository {
+            host: Host::real(),
+            destination: memory.clone(),
+            cluster: 1,
+            branch: 1,
+            thresholds: Default::default(),
+        };
         let now_ms = 1_000 * HOUR_MS;
         let saved = Timestamp::of_millis(now_ms);
         let mut history =

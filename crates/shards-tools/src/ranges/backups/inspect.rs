@@ -15,14 +15,19 @@ use kontiki_tikv::operator::findings::count;
 use kontiki_txn::Timestamp;
 use serde_json::{Value, json};
 
+use super::source::last_writer;
 use crate::ranges::answer::Answer;
 use crate::ranges::cluster::{printable, restore_failed};
 use crate::ranges::progress::ProgressLine;
 
+fn title(Repository { cluster, branch, .. }: &Repository) -> String {
+    if *branch == 1 { format!("Cluster {cluster}") } else { format!("Branch {branch} of cluster {cluster}") }
+}
+
 /// It reads only the names of files, and so needs no key.
 pub async fn list(all: Vec<Catalog>) -> Result<Answer, Failure> {
     let (mut text, mut clusters) = (String::new(), Vec::new());
-    for found in all {
+    for found in &all {
         let mut added: BTreeMap<Timestamp, u64> = BTreeMap::new();
         for LayerFile { backup, bytes, .. } in
             found.repository.with(Repository::layers).await.map_err(restore_failed)?.into_values()
@@ -38,7 +43,13 @@ pub async fn list(all: Vec<Catalog>) -> Result<Answer, Failure> {
         let cluster = found.repository.cluster;
         let directory = found.repository.destination.show(&found.repository.directory());
         let bytes = added.values().sum();
-        let _ = write!(text, "Cluster {cluster} in {}, with {} of data:\n{table}", printable(&directory), size(bytes));
+        let _ = write!(
+            text,
+            "{} in {}, with {} of data:\n{table}",
+            title(&found.repository),
+            printable(&directory),
+            size(bytes)
+        );
         for start in &found.log.timelines {
             let start = show(start.physical());
             let _ = writeln!(
@@ -47,11 +58,18 @@ pub async fn list(all: Vec<Catalog>) -> Result<Answer, Failure> {
                  the new timeline might not include all writes from the previous timeline."
             );
         }
+        let writer = last_writer(&found.repository).await;
+        let has_siblings = all.iter().filter(|other| other.repository.cluster == cluster).count() > 1;
+        if let Some(store) = writer.filter(|_| has_siblings) {
+            let _ = writeln!(text, "Store {store} was the last to write to branch {}.", found.repository.branch);
+        }
         let _ = writeln!(text, "The data can be restored {}.\n", Window::describe_all(&found.windows()));
         let moment = |at: Timestamp| json!({ "timestamp": at.to_string(), "time": show(at.physical()) });
         let backup = |it: &Backup| json!({ "backup": it.at.to_string(), "time": show(it.at.physical()), "bytes": added_by(it), "scheduled": it.is_scheduled });
         clusters.push(json!({
             "cluster": cluster.to_string(),
+            "branch": found.repository.branch,
+            "last_writer": writer,
             "folder": directory,
             "bytes": bytes,
             "backups": found.backups.iter().map(backup).collect::<Value>(),
@@ -65,7 +83,8 @@ pub async fn list(all: Vec<Catalog>) -> Result<Answer, Failure> {
 pub async fn verify(all: Vec<Catalog>, reads_all: bool) -> Result<Answer, Failure> {
     let (mut text, mut clusters, mut is_intact) = (String::new(), Vec::new(), true);
     for found in all {
-        let cluster = found.repository.cluster;
+        let Repository { cluster, branch, .. } = found.repository;
+        let title = title(&found.repository);
         let times = Window::describe_all(&found.windows());
         let host = found.repository.host.clone();
         let read = move || Ok::<_, BackupError>(verify::verify(&found, reads_all, &ProgressLine::default()));
@@ -74,13 +93,14 @@ pub async fn verify(all: Vec<Catalog>, reads_all: bool) -> Result<Answer, Failur
         problems.iter().for_each(|problem| _ = writeln!(text, "PROBLEM {}", printable(problem)));
         let summary =
             if problems.is_empty() { "all intact".to_owned() } else { count(problems.len() as u64, "problem") };
-        let _ = writeln!(text, "Cluster {cluster}: {} read, {summary}.", count(files, "file"));
+        let _ = writeln!(text, "{title}: {} read, {summary}.", count(files, "file"));
         if problems.is_empty() {
             // No file shows that later ones are gone, but whoever reads the time can see it.
             let _ = writeln!(text, "The data can be restored {times}.");
         }
         is_intact &= problems.is_empty();
-        clusters.push(json!({ "cluster": cluster.to_string(), "files": files, "problems": problems }));
+        clusters
+            .push(json!({ "cluster": cluster.to_string(), "branch": branch, "files": files, "problems": problems }));
     }
     let advice = "The problems are listed above. If an encryption key is missing, pass it with --age-key-file. If a \
                   file is corrupt or missing, run `kontiki ranges backups now --full`, because incremental backups \

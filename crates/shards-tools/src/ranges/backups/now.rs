@@ -41,6 +41,7 @@ pub async fn run(
             host,
             destination,
             cluster: cluster.status.cluster,
+            branch: 1,
             thresholds: kontiki_shards::Thresholds::from_environment(),
         };
         let plan = Arc::new(Plan { is_full, ..Plan::default() });

@@ -1,14 +1,17 @@
 //! Finds the backups that the flags of a command name.
 
 use std::fmt::Write as _;
+use std::num::NonZeroU64;
 
 use kontiki_backups::{Host, flags};
 use kontiki_cli::Failure;
-use kontiki_shards_recovery::repository::{DIRECTORY, Repository};
+use kontiki_shards_recovery::BackupError;
+use kontiki_shards_recovery::backup::branch::{Author, Branches};
+use kontiki_shards_recovery::repository::{Repository, parse_directory};
 use kontiki_shards_recovery::restore::{Catalog, Chosen, Moment, Window};
 
 use crate::ranges::args::{Connection, SourceArgs};
-use crate::ranges::cluster::{printable, restore_failed};
+use crate::ranges::cluster::{Cluster, printable, restore_failed};
 
 /// The clusters that have backups at the destination, as far as the flags choose them.
 pub async fn survey(args: &SourceArgs, connection: &Connection) -> Result<Vec<Catalog>, Failure> {
@@ -23,7 +26,7 @@ pub async fn survey(args: &SourceArgs, connection: &Connection) -> Result<Vec<Ca
         .iter()
         .fold(whole.trim().trim_end_matches('/'), |it, end| it.trim_end_matches(end));
     let (around, name) = own.rsplit_once('/').unwrap_or((".", own));
-    let named = name.strip_prefix(DIRECTORY).and_then(|id| id.parse::<u64>().ok());
+    let named = parse_directory(name);
     let address = if named.is_some() { format!("{around}/") } else { whole.clone() };
     let destination = flags::open("from", &address, &args.destination.options(&|key| connection.setting(key)))?;
     let directory = kontiki_backups::destination::responsive_directory(&*destination).map_err(Failure::caused_by)?;
@@ -33,12 +36,14 @@ pub async fn survey(args: &SourceArgs, connection: &Connection) -> Result<Vec<Ca
             .then(|| "For a single file, use `kontiki ranges check` or `kontiki ranges restore`.".to_owned());
         return Err(Failure::error(format!("--from: there is no directory {}", directory.display())).advising(advice));
     }
-    let wanted = [args.cluster, named];
+    let clusters = [args.cluster, named.map(|(cluster, _)| cluster)];
+    let branches = [args.branch, named.map(|(_, branch)| branch)];
     let host = Host::real();
     let own_host = host.clone();
     let look = move || {
         let mut repositories = Repository::all(&own_host, &destination)?;
-        repositories.retain(|repository| wanted.iter().flatten().all(|id| *id == repository.cluster));
+        repositories.retain(|repository| clusters.iter().flatten().all(|id| *id == repository.cluster));
+        repositories.retain(|repository| branches.iter().flatten().all(|number| *number == repository.branch));
         repositories.iter().map(Catalog::read).collect::<Result<Vec<_>, _>>()
     };
     let mut found = host.unblock(look).await.map_err(restore_failed)?;
@@ -46,6 +51,7 @@ pub async fn survey(args: &SourceArgs, connection: &Connection) -> Result<Vec<Ca
     found.sort_by_key(|found| found.backups.last().copied());
     if found.is_empty() {
         let whose = args.cluster.map_or("a sharded store".to_owned(), |id| format!("cluster {id}"));
+        let whose = args.branch.map_or(whose.clone(), |number| format!("branch {number} of {whose}"));
         let advice = "If you expected a scheduled backup, `kontiki ranges` shows why the stores have not taken one. \
             For the etcd store, use `kontiki backup`.";
         return Err(
@@ -58,17 +64,65 @@ pub async fn survey(args: &SourceArgs, connection: &Connection) -> Result<Vec<Ca
 /// Chooses the files that lead to a moment.
 pub async fn choose(args: &SourceArgs, moment: Moment, connection: &Connection) -> Result<Chosen, Failure> {
     let mut found = survey(args, connection).await?;
+    let has_backup = |catalog: &Catalog| catalog.backups.iter().any(|backup| Some(backup.at) == moment.backup);
+    if found.iter().any(has_backup) && is_one_cluster(&found) {
+        found.retain(has_backup);
+    }
+    if let Some(own) = own_branch(&found, connection).await? {
+        found.retain(|catalog| catalog.repository.branch == own);
+    }
     if found.len() > 1 {
-        let mut choices = String::new();
-        for catalog in &found {
-            let windows = Window::describe_all(&catalog.windows());
-            let _ = write!(choices, "\n  --cluster {}: {windows}", catalog.repository.cluster);
-        }
-        return Err(Failure::error(format!(
-            "the destination contains backups of several clusters, so choose one:{choices}"
-        )));
+        return Err(ambiguous(&found).await);
     }
     let catalog = found.remove(0);
     let host = catalog.repository.host.clone();
     host.unblock(move || catalog.choose(moment)).await.map_err(restore_failed)
+}
+
+fn is_one_cluster(found: &[Catalog]) -> bool {
+    found.iter().all(|catalog| catalog.repository.cluster == found[0].repository.cluster)
+}
+
+/// A cluster that restores from its own backups means its own branch, if that is among several.
+async fn own_branch(found: &[Catalog], connection: &Connection) -> Result<Option<u32>, Failure> {
+    let [Catalog { repository, .. }, _, ..] = found else { return Ok(None) };
+    if !is_one_cluster(found) {
+        return Ok(None);
+    }
+    let Cluster { client, status, .. } = Cluster::open(connection).await?;
+    if status.cluster != repository.cluster {
+        return Ok(None);
+    }
+    let find =
+        move |repository: &Repository| Branches { repository, client: &client, author: Author::Command }.find_own();
+    let own = repository.with(find).await.map_err(restore_failed)?.map(|own| own.branch);
+    Ok(own.filter(|own| found.iter().any(|catalog| catalog.repository.branch == *own)))
+}
+
+/// The store that has written to a branch last. That only helps to tell branches apart, so an error leaves it out.
+pub async fn last_writer(repository: &Repository) -> Option<NonZeroU64> {
+    repository.with(|repository| Ok::<_, BackupError>(repository.heads().last_writer()?)).await.ok().flatten()
+}
+
+async fn ambiguous(found: &[Catalog]) -> Failure {
+    let mut choices = String::new();
+    for catalog in found {
+        let Repository { cluster, branch, .. } = catalog.repository;
+        let has_siblings = found.iter().filter(|other| other.repository.cluster == cluster).count() > 1;
+        let branch = if has_siblings { format!(" --branch {branch}") } else { String::new() };
+        let _ = write!(choices, "\n  --cluster {cluster}{branch}: {}", Window::describe_all(&catalog.windows()));
+        if has_siblings && let Some(store) = last_writer(&catalog.repository).await {
+            let _ = write!(choices, "; last written by store {store}");
+        }
+    }
+    if !is_one_cluster(found) {
+        return Failure::error(format!(
+            "the destination contains backups of several clusters, so choose one:{choices}"
+        ));
+    }
+    let advice = "A cluster starts a new branch when it does not descend from the existing backups: it is a clone, its \
+                  disks were rolled back, or a forced recovery has separated it from the stores that wrote them. A cluster \
+                  that is still running names its directory in `kontiki ranges backups now`.";
+    Failure::error(format!("the backups of this cluster have several branches, so choose one:{choices}"))
+        .advising(Some(advice.to_owned()))
 }

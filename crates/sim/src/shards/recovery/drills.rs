@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kontiki_backups::Host;
 use kontiki_shards::{Client, Scope, Space, Span};
+use kontiki_shards_recovery::backup::branch::{Author, Branches};
 use kontiki_shards_recovery::backup::make::{self, Plan};
 use kontiki_shards_recovery::repository::Repository;
 use kontiki_shards_recovery::restore::cluster::{self, Target};
@@ -36,7 +37,19 @@ type RawKeys = Vec<(Bytes, Bytes)>;
 
 fn repository(host: &Host, worker: &Worker, storage: &ObjectStore) -> Repository {
     let destination = storage.connect(&worker.site.spawner, &host.threads);
-    Repository { host: host.clone(), destination, cluster: CLUSTER, thresholds: worker.site.habits.thresholds }
+    Repository {
+        host: host.clone(),
+        destination,
+        cluster: CLUSTER,
+        branch: 1,
+        thresholds: worker.site.habits.thresholds,
+    }
+}
+
+/// The files of the branch that the running cluster continues.
+fn own_catalog(repository: &Repository, client: &Client) -> Result<Catalog, BackupError> {
+    let branches = Branches { repository, client, author: Author::Command };
+    Catalog::read(&branches.find_own()?.map_or_else(|| branches.unused(), Ok)?)
 }
 
 fn target(host: &Host, worker: &Worker) -> Target {
@@ -72,7 +85,7 @@ fn drill(repository: &Repository, worker: &mut Worker, truth: &SharedTruth) -> R
         }
         return Ok(());
     }
-    let catalog = Catalog::read(repository)?;
+    let catalog = own_catalog(repository, &worker.client)?;
     let mut moments: Vec<Timestamp> = truth.lock().snapshots.keys().rev().take(30).copied().collect();
     // The rows of a backup include versions from just after its timestamp, which a later moment would need anyway.
     if let Some(newest) = catalog.backups.last().filter(|_| worker.random.one_in(3))
@@ -171,15 +184,19 @@ pub fn restore_last_state(scene: &mut Scene<'_, '_>) -> Result<(), Violation> {
         }
     })?;
     let storage = scene.storage.clone();
-    let (_, caught_up) = scene.terminal.run(move |host, worker| await_backup(&repository(host, &worker, &storage), at));
+    let (_, caught_up) =
+        scene.terminal.run(move |host, worker| await_backup(&repository(host, &worker, &storage), &worker.client, at));
     let until = scene.driver.cluster.now() + CATCH_UP_TIME + RECOVERY;
-    if let Some(problem) = scene.driver.wait(caught_up, until)?.unwrap_or(Some("the destination hangs".to_owned())) {
-        let stores = scene.driver.site.stores.lock().running.clone();
-        let problems: Vec<_> = stores.values().map(|(store, _)| store.backup_status().problems.clone()).collect();
-        let what = format!("after {CATCH_UP_TIME:?} without faults, {problem}. The stores report {problems:?}");
-        return Err(scene.driver.violation(CATCH_UP, what));
-    }
-    let (restored, restored_raw) = restore_into_new_cluster(scene, scene.storage.clone(), Moment::default())?;
+    let branch = match scene.driver.wait(caught_up, until)?.unwrap_or(Err("the destination hangs".to_owned())) {
+        Ok(branch) => branch,
+        Err(problem) => {
+            let stores = scene.driver.site.stores.lock().running.clone();
+            let problems: Vec<_> = stores.values().map(|(store, _)| store.backup_status().problems.clone()).collect();
+            let what = format!("after {CATCH_UP_TIME:?} without faults, {problem}. The stores report {problems:?}");
+            return Err(scene.driver.violation(CATCH_UP, what));
+        }
+    };
+    let (restored, restored_raw) = restore_into_new_cluster(scene, scene.storage.clone(), branch, Moment::default())?;
     let raw_difference = difference(&restored_raw.into_iter().collect(), &raw.into_iter().collect());
     match difference(&restored, &state).or(raw_difference) {
         Some(difference) => Err(scene.driver.violation(RESTORE, format!("in the restored cluster, {difference}"))),
@@ -193,7 +210,7 @@ pub fn restore_earlier_state(scene: &mut Scene<'_, '_>) -> Result<(), Violation>
     let snapshot = scene.storage.copy();
     let (_, catalog) = scene.terminal.run({
         let storage = snapshot.clone();
-        move |host, worker| Catalog::read(&repository(host, &worker, &storage))
+        move |host, worker| own_catalog(&repository(host, &worker, &storage), &worker.client)
     });
     let until = scene.driver.cluster.now() + RECOVERY;
     let Some(Ok(catalog)) = scene.driver.wait(catalog, until)? else {
@@ -204,7 +221,12 @@ pub fn restore_earlier_state(scene: &mut Scene<'_, '_>) -> Result<(), Violation>
     let moments: Vec<Timestamp> = scene.truth.lock().snapshots.keys().copied().filter(is_offered).collect();
     let Some(at) = Dice(&mut scene.random).pick(&moments) else { return Ok(()) };
 
-    let restored = match restore_into_new_cluster(scene, snapshot, Moment { backup: None, time: Some(at) }) {
+    let restored = match restore_into_new_cluster(
+        scene,
+        snapshot,
+        catalog.repository.branch,
+        Moment { backup: None, time: Some(at) },
+    ) {
         Err(_) if scene.storage.has_lost_files() => return Ok(()),
         restored => restored?.0,
     };
@@ -218,20 +240,23 @@ pub fn restore_earlier_state(scene: &mut Scene<'_, '_>) -> Result<(), Violation>
     }
 }
 
-/// Waits for an intact backup after a timestamp, and for changes after that backup. Returns what is missing otherwise.
-fn await_backup(repository: &Repository, after: Timestamp) -> Option<String> {
+/// Waits for an intact backup after a timestamp, and for changes after that backup. Returns their branch, or what is missing.
+fn await_backup(repository: &Repository, client: &Client, after: Timestamp) -> Result<u32, String> {
     let until = repository.host.now() + CATCH_UP_TIME;
     loop {
-        let missing = match Catalog::read(repository) {
+        let missing = match own_catalog(repository, client) {
             Ok(catalog) if catalog.backups.last().is_none_or(|newest| newest.at <= after) => {
                 "there is no new backup".to_owned()
             }
             Ok(catalog) if catalog.log.end() <= Some(after) => "the change log stands still".to_owned(),
-            Ok(catalog) => verify::verify(&catalog, false, &Silent).problems.first()?.to_string(),
+            Ok(catalog) => match verify::verify(&catalog, false, &Silent).problems.first() {
+                Some(problem) => problem.to_string(),
+                None => return Ok(catalog.repository.branch),
+            },
             Err(problem) => problem.to_string(),
         };
         if repository.host.now() >= until || repository.host.sleep(Duration::from_secs(2)).is_err() {
-            return Some(missing);
+            return Err(missing);
         }
     }
 }
@@ -240,6 +265,7 @@ fn await_backup(repository: &Repository, after: Timestamp) -> Option<String> {
 fn restore_into_new_cluster(
     scene: &mut Scene<'_, '_>,
     storage: ObjectStore,
+    branch: u32,
     moment: Moment,
 ) -> Result<(State, RawKeys), Violation> {
     let old = scene.driver.site.habits;
@@ -251,7 +277,7 @@ fn restore_into_new_cluster(
     let mut terminal = Terminal { site, random: kontiki_world::Random::new(scene.random.next_u64()) };
     let (_, restored) = terminal.run(move |host, worker| {
         let restore = || {
-            let chosen = Catalog::read(&repository(host, &worker, &storage))?.choose(moment)?;
+            let chosen = Catalog::read(&repository(host, &worker, &storage).with_branch(branch))?.choose(moment)?;
             host.wait(cluster::restore(&target(host, &worker), &chosen))??;
             let at = host.wait(worker.client.timestamp())??;
             Ok::<_, RestoreError>(host.wait(truth::read(&worker.client, at))??)
