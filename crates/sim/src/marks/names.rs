@@ -185,6 +185,7 @@ pub const ALL: &[(&str, &str)] = &[
     ("restores: point in time", "the etcd store was restored to a time"),
     ("restores: refused", "a restore of the etcd store failed with a reason"),
     ("restores: cluster forced", "one member continued alone"),
+    ("restores: disks rolled back", "all members of the etcd store started on older copies of their disks"),
     ("restores: cluster replaced", "a new cluster started from restored volumes"),
     ("standby: keys compared", "a member of a standby had the keys that its source had at the same revision"),
     ("standby: resynchronized", "a standby copied another snapshot because its source had compacted past it"),

@@ -1,8 +1,11 @@
 //! The operator, who performs the runbooks at random moments and checks their results.
 
+mod rollback;
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use kontiki_etcd_recovery::names::{BackupName, RepositoryName};
 use kontiki_etcd_recovery::plan::Target as Moment;
 use kontiki_raft::NodeId;
 use kontiki_store::Store;
@@ -38,6 +41,10 @@ pub struct Operator<'c> {
     marks: SharedMarks,
     truth: SharedTruth,
     random: Random,
+    /// The lineages whose disks were rolled back.
+    rolled_back: BTreeSet<u64>,
+    /// The last backup of each branch that a rollback has left behind.
+    abandoned: Vec<(RepositoryName, BackupName)>,
 }
 
 impl<'c> Operator<'c> {
@@ -48,7 +55,7 @@ impl<'c> Operator<'c> {
         random: Random,
     ) -> Operator<'c> {
         let truth = cluster.subject().truth.clone();
-        Operator { cluster, backups, marks, truth, random }
+        Operator { cluster, backups, marks, truth, random, rolled_back: BTreeSet::new(), abandoned: Vec::new() }
     }
 
     pub fn work(&mut self) -> Result<(), Violation> {
@@ -60,6 +67,7 @@ impl<'c> Operator<'c> {
                 0 => self.replace_member()?,
                 1 => self.force_new_cluster()?,
                 2 => self.replace_cluster()?,
+                3 | 4 => self.roll_back_disks()?,
                 _ => drop(self.restore(Choice::Any, 1)?),
             }
         }
@@ -77,7 +85,8 @@ impl<'c> Operator<'c> {
         let last_base = true_time_of_day_ms(self.cluster.now());
         self.cluster.run_for(SYNCS)?;
         self.truth.lock().rests = true;
-        self.check_last_state(last_base)
+        self.check_last_state(last_base)?;
+        self.check_branches()
     }
 
     fn violation(&self, property: &'static str, what: String) -> Violation {
