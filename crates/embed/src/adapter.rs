@@ -461,6 +461,16 @@ impl<M: BatchMachine> EngineMachine for Adapter<M> {
         }
     }
 
+    fn skip(&mut self, to: LogPosition) {
+        if self.common.is_durable() {
+            self.work().handed = Some(to);
+        }
+        self.change(move |_, _, mut state| {
+            state.end_subscriptions(to.index);
+            Ok(state)
+        });
+    }
+
     fn takes_space(&self, _command: &Bytes) -> bool {
         true // nobody else knows what a command does
     }

@@ -247,7 +247,7 @@ impl Imports {
 
 /// The old cluster has gone on issuing indexes after its export, and so may a cluster from an earlier import of the
 /// same file. The time in microseconds exceeds all of them unless a group averaged a million entries per second.
-fn first_index(last_known: Index, now_ms: u64) -> Index {
+pub fn first_index(last_known: Index, now_ms: u64) -> Index {
     last_known.next().max(Index(now_ms.saturating_mul(1_000)))
 }
 

@@ -183,6 +183,13 @@ impl<M: BatchMachine> State<M> {
         }
     }
 
+    /// No subscription can continue from before `index`, because it may have seen commands that are lost.
+    pub fn end_subscriptions(&mut self, index: Index) {
+        if let Some(timeline) = self.timeline_mut() {
+            (timeline.horizon, timeline.last_event) = (index, index);
+        }
+    }
+
     /// The complete state, which must be at `meta`.
     pub fn snapshot(&self, meta: SnapshotMeta) -> Result<(Head, Snapshot), Failure> {
         let books = self.books.as_ref().filter(|books| books.sessions.slots() > 0 || books.timeline.is_some());

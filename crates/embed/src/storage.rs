@@ -20,7 +20,7 @@ use crate::adapter::common::{Common, Kind, Machines, Make};
 use crate::batch::BatchMachine;
 use crate::divergences::Divergences;
 use crate::error::{StartError, io};
-use crate::forced::groups_to_force;
+use crate::forced::{groups_to_force, skip_lost_indexes};
 use crate::identity::Identity;
 use crate::import::Imports;
 use crate::incarnations::Incarnations;
@@ -176,7 +176,12 @@ fn open_as<M: BatchMachine>(
     if plan.sleep_after < Duration::MAX {
         engine.let_groups_sleep(plan.sleep_after, entropy.draw());
     }
-    add_groups(&mut engine, &common, Inventory { identity: &identity, imports: &imports, recovered, stored, forced })?;
+    let inventory = Inventory { identity: &identity, imports: &imports, recovered, stored, forced: &forced };
+    add_groups(&mut engine, &common, inventory)?;
+    if !only_looks {
+        let all = common.replicas.all().into_iter().map(|replica| replica.id);
+        skip_lost_indexes(&**disk, dir, &mut engine, all, &forced, clock.time_of_day_ms())?;
+    }
     refuse_join_after_bootstrap(plan, environment, &engine, &identity)?;
     imports.finish(&**disk)?;
     Ok(Opened { engine, common, lock })

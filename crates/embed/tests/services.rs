@@ -134,6 +134,32 @@ async fn only_a_subscriber_that_has_missed_commands_is_told_of_compaction() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_subscriber_that_has_seen_lost_commands_is_told_after_a_forced_recovery() {
+    let dir = tempfile::tempdir().unwrap();
+    let network = network();
+    let nodes = three(|id| builder(dir.path(), id).network(&network)).await;
+    nodes[2].group(GROUP).propose(word("kept")).await.unwrap();
+    network.disconnect(NodeId(3));
+    let mut seen = Index(0);
+    for _ in 0..5 {
+        seen = nodes[0].group(GROUP).propose(word("lost")).await.unwrap().index;
+    }
+    drop(nodes);
+
+    let survivor = start(builder(dir.path(), 3).force_new_cluster()).await;
+    let state = soon(survivor.group(GROUP).read_indexed(Journal::words)).await.unwrap();
+    for _ in 0..10 {
+        survivor.group(GROUP).propose(word("new")).await.unwrap();
+    }
+    drop(survivor);
+    let restarted = start(builder(dir.path(), 3)).await;
+    let group = restarted.group(GROUP);
+    assert!(matches!(soon(group.subscribe(seen).next()).await, Err(CallError::Compacted { .. })));
+    assert_eq!(group.subscribe(state.index).next().await.unwrap().command, Some(word("new")));
+    assert_eq!(words(&group).await.len(), 11);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_deadline_passes_although_the_state_machine_of_the_leader_hangs() {
     let dir = tempfile::tempdir().unwrap();
     let network = network();

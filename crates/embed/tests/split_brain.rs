@@ -52,6 +52,29 @@ async fn the_survivor_of_two_empty_directories_stays_out_and_keeps_its_data() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_split_that_only_a_forced_recovery_commits_yields_a_working_group() {
+    let (dir, network) = (tempfile::tempdir().unwrap(), Network::new([1, 2, 3].map(NodeId)));
+    let patient = kontiki_embed::Settings { election_timeout: std::time::Duration::from_secs(2), ..quick() };
+    let node = |id| member(dir.path(), &network, id).settings(patient);
+    let nodes = [start(node(1)).await, start(node(2)).await, start(node(3)).await];
+    let survivor = &nodes[leader(&nodes).await];
+    let id = survivor.id();
+    assert_eq!(add(&survivor.group(GROUP), 8).await, Ok(8));
+    network.disconnect(id);
+    crate::journal::cancel(survivor.group(GROUP).split(b"")).await;
+    // A leader may delay its own write for as long as it expects the followers to commit.
+    until("it has stepped down", || !survivor.group(GROUP).status().unwrap().leads).await;
+    for node in nodes {
+        node.shutdown().await;
+    }
+
+    let alone = start(node(id.0).force_new_cluster()).await;
+    assert_eq!(sum(&alone.group(GROUP)).await, Ok(4));
+    let child = alone.groups().into_iter().find(|group| *group != GROUP).unwrap();
+    assert_eq!(add(&alone.group(child), 1).await, Ok(5));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_ran_alone_takes_no_commands_once_it_is_added() {
     let dir = tempfile::tempdir().unwrap();
     let lone = start(member(dir.path(), &Network::new([NodeId(2)]), 2)).await;

@@ -22,6 +22,7 @@ mod lineages;
 mod quiescence;
 mod repair;
 mod serving;
+mod skips;
 pub(crate) mod start;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -49,6 +50,7 @@ use crate::quiescence::Quiescence;
 use crate::repair::Repair;
 use crate::settings::Settings;
 use crate::shared::{Configurations, TurnContext};
+use crate::skip::Skip;
 use crate::split_brain::commits_file::CommitsFile;
 use crate::table::GroupSlot;
 use crate::workers::Workers;
@@ -78,6 +80,7 @@ pub struct Engine<S: StateMachine> {
     groups: Groups<S>,
     /// Corrupt replicas, which have no core. A group is never in both maps.
     repairs: BTreeMap<GroupId, Repair<S>>,
+    skips: BTreeMap<GroupId, Skip>,
     lifecycle: Lifecycle<S>,
     lineages: Lineages,
     levels: Option<LevelLink>,
@@ -142,6 +145,7 @@ impl<S: StateMachine> Engine<S> {
             shared,
             groups: Groups::default(),
             repairs: BTreeMap::new(),
+            skips: BTreeMap::new(),
             lifecycle: Lifecycle::default(),
             lineages: Lineages::default(),
             levels: None,
@@ -212,7 +216,7 @@ impl<S: StateMachine> Engine<S> {
     #[must_use]
     #[doc(alias("repair", "is_repairing"))]
     pub fn is_mending(&self, group: GroupId) -> bool {
-        self.repairs.get(&group).is_some_and(|repair| !repair.is_halted())
+        self.repairs.get(&group).is_some_and(|repair| !repair.is_halted()) && !self.saves_skipped_state(group)
     }
 
     /// The log of all groups.
@@ -271,6 +275,7 @@ impl<S: StateMachine> Engine<S> {
         self.check_disk(now)?;
         self.shared.room.observe(self.shared.log.space());
         self.repair_unmovable_entries()?;
+        self.continue_skips(outbox)?;
         self.continue_repairs(outbox)?;
         self.start_elections()?;
         let touched = std::mem::take(&mut self.touched);

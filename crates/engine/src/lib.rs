@@ -147,6 +147,7 @@ mod requests;
 mod runtime;
 mod settings;
 mod shared;
+mod skip;
 mod split_brain;
 mod table;
 mod transfer;

@@ -285,6 +285,10 @@ pub trait StateMachine: Send + 'static {
         None
     }
 
+    /// After [`Engine::skip_indexes`](crate::Engine::skip_indexes), the present state becomes the state at this position. The
+    /// next checkpoint is at that position.
+    fn skip(&mut self, _to: LogPosition) {}
+
     /// True if a command makes the store larger. Such commands are refused while a disk is full.
     fn takes_space(&self, _command: &Bytes) -> bool {
         false

@@ -137,6 +137,10 @@ impl<S: StateMachine> Repair<S> {
         log.gaps(self.replica.id).first().map(|gap| Missing::Entries(gap.first, gap.last))
     }
 
+    fn is_damaged(&self, log: &Log) -> bool {
+        self.replica.machine.state_lost() || self.missing(log).is_some()
+    }
+
     /// Advances the repair as far as currently possible.
     pub fn proceed(&mut self, shared: &mut TurnContext) -> Result<Next<S>, EngineError> {
         if self.fenced || self.halted {
@@ -370,7 +374,7 @@ impl<S: StateMachine> Repair<S> {
             leader: None,
             disk_stalled: shared.stall.hangs(),
             low_space: shared.room.is_low() || self.replica.machine.is_low_on_space(),
-            mending: true,
+            mending: !self.replica.is_skipping || self.is_damaged(&shared.log),
         });
         Ok(())
     }

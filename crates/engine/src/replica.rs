@@ -60,6 +60,8 @@ pub struct Replica<S: StateMachine> {
     pub replay_bytes: u64,
     /// Number of groups that were split off from this one, and that no quorum is known to have saved.
     pub unsaved_children: u32,
+    /// True until the replica has [skipped](crate::Engine::skip_indexes) the indexes of lost entries. Requests wait meanwhile.
+    pub is_skipping: bool,
 }
 
 impl<S: StateMachine> Replica<S> {
@@ -76,6 +78,7 @@ impl<S: StateMachine> Replica<S> {
             abandoned: 0,
             replay_bytes: 0,
             unsaved_children: 0,
+            is_skipping: false,
         }
     }
 

@@ -29,7 +29,7 @@ pub struct Inventory<'a> {
     pub recovered: BTreeMap<GroupId, Recovered>,
     pub stored: BTreeMap<GroupId, Stored>,
     /// The groups that continue alone at this start.
-    pub forced: BTreeSet<GroupId>,
+    pub forced: &'a BTreeSet<GroupId>,
 }
 
 type Opening<M> = (GroupId, Result<Found<M>, StartError>);

@@ -74,8 +74,6 @@ impl<M: StateMachine> Group<M> {
     ///
     /// Start from the index of a [read](Group::read_indexed), a proposal or an earlier event, or from `Index(0)`. The
     /// commands come from the [retained log](crate::Limits::retained_entries), so a subscriber can resume after a restart.
-    /// After a [forced recovery](super::Builder::force_new_cluster), start from a new read: the indexes of the lost
-    /// commands are used again.
     #[must_use]
     pub fn subscribe(&self, after: Index) -> Subscription<M> {
         // The first entry is never a command, and the log of a created group begins after it.
@@ -89,7 +87,8 @@ impl<M: StateMachine> Subscription<M> {
     ///
     /// # Errors
     /// [`CallError::Compacted`] if this member no longer has the next commands, because the subscriber has fallen behind
-    /// or the member has received a snapshot. Also fails if the node stops, or can no longer serve the group.
+    /// or the member has received a snapshot, and if commands may have been lost since its position, in an import or a
+    /// [forced recovery](super::Builder::force_new_cluster). Also fails if the node stops, or can no longer serve the group.
     pub async fn next(&mut self) -> Result<Event<M::Command>, CallError> {
         loop {
             if let Some(first) = self.fetched.front() {

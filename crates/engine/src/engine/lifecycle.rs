@@ -109,7 +109,7 @@ impl<S: StateMachine> Engine<S> {
         Ok(())
     }
 
-    fn go_on_alone(&mut self, id: GroupId) -> Result<(), EngineError> {
+    pub(super) fn go_on_alone(&mut self, id: GroupId) -> Result<(), EngineError> {
         // The new lineage gives other entries the indexes of a snapshot that is on its way.
         if self.groups.get_mut(id).is_some_and(|group| !group.abandon_snapshot()) {
             tracing::warn!(
@@ -270,15 +270,22 @@ impl<S: StateMachine> Engine<S> {
         })
     }
 
+    /// The groups that were split off and are not safe yet, each with its parent.
+    pub(super) fn unsaved_children(&self) -> BTreeMap<GroupId, GroupId> {
+        self.lifecycle.parents.clone()
+    }
+
     /// A group that was split off is safe when it has committed an entry, because a quorum then has its first state.
     pub(super) fn release_parent_if_safe(&mut self, child: GroupId) {
         let is_safe = |group: &mut Group<S>| group.node().commit_index() > FIRST_STATE.index || group.was_excluded();
-        if self.lifecycle.parents.contains_key(&child) && self.groups.get_mut(child).is_some_and(is_safe) {
+        // A start repeats the skips only while one of the forced groups has not finished its own.
+        let is_waiting = self.lifecycle.parents.contains_key(&child) && !self.skips.contains_key(&child);
+        if is_waiting && self.groups.get_mut(child).is_some_and(is_safe) {
             self.release_parent(child);
         }
     }
 
-    fn release_parent(&mut self, child: GroupId) {
+    pub(super) fn release_parent(&mut self, child: GroupId) {
         let Some(parent) = self.lifecycle.parents.remove(&child) else { return };
         if let Some(replica) = self.replica_mut(parent) {
             replica.unsaved_children -= 1;

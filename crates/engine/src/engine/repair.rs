@@ -43,7 +43,7 @@ impl<S: StateMachine> Engine<S> {
         Ok(())
     }
 
-    fn take_core(&mut self, id: GroupId, corruption: Option<Corruption>) -> Result<(), EngineError> {
+    pub(super) fn take_core(&mut self, id: GroupId, corruption: Option<Corruption>) -> Result<(), EngineError> {
         let Some(mut group) = self.groups.remove(&mut self.shared, id) else { return Ok(()) };
         self.forget_reliance(&mut group);
         let children = group.machine_mut().split_off();
@@ -69,6 +69,9 @@ impl<S: StateMachine> Engine<S> {
             for child in self.machine_mut(id).map(StateMachine::split_off).unwrap_or_default() {
                 self.create(child, Some(id))?;
             }
+            if self.saves_skipped_state(id) {
+                continue;
+            }
             let Some(repair) = self.repairs.get_mut(&id) else { continue };
             match repair.proceed(&mut self.shared)? {
                 Next::Wait => {}
@@ -90,6 +93,7 @@ impl<S: StateMachine> Engine<S> {
 
     /// Completes a repair: the replica gets a new core and rejoins its group.
     fn end_repair(&mut self, id: GroupId) -> Result<(), EngineError> {
+        let was_skipping = self.end_skip(id);
         let Some(repair) = self.repairs.remove(&id) else { return Ok(()) };
         let (members, applied_members) = repair.memberships();
         let (replica, mend) = repair.end(self.shared.now);
@@ -101,9 +105,11 @@ impl<S: StateMachine> Engine<S> {
             self.repairs.insert(id, Repair::new(*replica, members, applied_members, false, &self.shared));
             return Ok(());
         }
-        tracing::info!(group = id.0, %mend, "repaired a corrupt replica");
         self.with(id, |group, _| {
-            group.machine_mut().mended(mend);
+            if !was_skipping {
+                tracing::info!(group = id.0, %mend, "repaired a corrupt replica");
+                group.machine_mut().mended(mend);
+            }
             group.want_read();
             Ok(())
         })

@@ -28,6 +28,9 @@ impl<S: StateMachine> Group<S> {
         changes: Vec<MemberChange>,
     ) -> Result<(), EngineError> {
         self.change_refusal = changes.iter().find_map(|change| self.refuse_silent_learner(shared, change));
+        if self.replica.is_skipping {
+            self.change_refusal = Some(ChangeRefusal::TooEarly);
+        }
         if self.change_refusal.is_none() {
             self.step(shared, Input::ChangeMembership(changes), NO_PAYLOADS)?;
         }

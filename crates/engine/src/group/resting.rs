@@ -149,6 +149,7 @@ impl<S: StateMachine> Group<S> {
             || !self.sending.is_empty()
             || self.change.is_some()
             || self.checkpoint_now
+            || self.replica.is_skipping
             || self.committed > self.replica.applied.index
             || self.lag.is_unfit()
     }

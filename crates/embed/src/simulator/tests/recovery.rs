@@ -424,7 +424,7 @@ fn force<M: Machine>(seed: u64, coverage: &Coverage) {
         operator.act(|target| Action::Partition(Shape::Isolate(target)), survivor);
         operator.until_write();
     }
-    let (last, _) = operator.lose(lost);
+    let (last, acknowledged) = operator.lose(lost);
     operator.until("the survivor's state", |this| this.lines(survivor).is_some());
     let held = operator.lines(survivor).unwrap();
     operator.act(Action::Kill, survivor);
@@ -432,6 +432,8 @@ fn force<M: Machine>(seed: u64, coverage: &Coverage) {
     let lines = operator.recover(survivor);
 
     assert!(lines.starts_with(&held), "commands that the survivor had applied are lost");
+    let (_, first_new) = operator.history.lock().acknowledged[0];
+    assert!(acknowledged.iter().all(|(_, index)| *index < first_new), "an index is reused");
     operator.check_continues(&lines, last);
     if last.is_some_and(|last| !lines.contains(&last)) {
         coverage.reach("the lost members were ahead");
