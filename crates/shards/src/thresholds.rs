@@ -16,7 +16,7 @@ pub struct Thresholds {
     pub destroyed_keys: u32,
     /// The locks in one page of the search for blocking transactions.
     pub scanned_locks: u32,
-    /// Above this many discontinuities, the older half is merged into one. Deleting a large span leaves one per range.
+    /// Above this many discontinuities outside of keyspaces, the oldest ones are merged. Deleting a large span leaves one per range.
     pub discontinuities: usize,
     /// The limit for a range's index of recent commits.
     pub commit_index_bytes: usize,

@@ -124,7 +124,7 @@ impl Table {
         KeyspaceDeletion::read(&setting.key, &setting.value).map(|(_, deletion)| deletion)
     }
 
-    fn keyspaces_with_tombstones(&self) -> Vec<Keyspace> {
+    pub(crate) fn keyspaces_with_tombstones(&self) -> Vec<Keyspace> {
         let others = self.keyspaces.iter().map(|(id, name)| Keyspace { id: *id, name: name.clone() });
         [Keyspace { id: 0, name: "DEFAULT".to_owned() }].into_iter().chain(others).collect()
     }

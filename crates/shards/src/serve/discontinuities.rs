@@ -2,9 +2,34 @@
 
 use std::time::Duration;
 
-use crate::api::{Discontinuity, DiscontinuityCause, Error, Span};
+use bytes::Bytes;
+use kontiki_code_size::ColdSort;
+
+use crate::api::{Discontinuity, DiscontinuityCause, Error, Scope, Span};
 use crate::command::Update;
 use crate::serve::core::Core;
+
+/// Each keyspace keeps only a share of the usual number of records, because there can be thousands of keyspaces.
+const KEYSPACE_SHARE: usize = 8;
+/// Each record is removed with a write of its own, for which a client waits.
+const MERGED_MAX: usize = 4;
+
+/// The sorted bounds of all keyspaces. They divide the keys into sections, of which the odd ones belong to keyspaces.
+struct Sections(Vec<Bytes>);
+
+impl Sections {
+    fn new(keyspaces: impl Iterator<Item = u32>) -> Sections {
+        let mut bounds: Vec<Bytes> = keyspaces.flat_map(Scope::spans).flat_map(|span| [span.start, span.end]).collect();
+        bounds.cold_sort();
+        Sections(bounds)
+    }
+
+    /// The first and the last section that a span touches.
+    fn of(&self, span: &Span) -> (usize, usize) {
+        let first = self.0.partition_point(|bound| *bound <= span.start);
+        (first, self.0.partition_point(|bound| span.end.is_empty() || *bound < span.end))
+    }
+}
 
 impl Core {
     /// Ends all feeds of a span that began before now.
@@ -17,7 +42,7 @@ impl Core {
         let at = self.timestamps(1, deadline).await?;
         let new = Discontinuity { at, span, cause };
         self.update(Update::PutSetting(Discontinuity::key_at(at), new.value()), deadline).await?;
-        self.merge_old_discontinuities(deadline).await?;
+        self.merge_old_discontinuities(&new.span, deadline).await?;
         Ok(new)
     }
 
@@ -29,25 +54,38 @@ impl Core {
         self.update(Update::DeleteSettings(key), deadline).await.map(drop)
     }
 
-    async fn merge_old_discontinuities(&self, deadline: Duration) -> Result<(), Error> {
+    /// Limits the number of records. A merged record also ends the feeds of the keys between its parts, so only records of the
+    /// same keyspace as `span` are merged.
+    async fn merge_old_discontinuities(&self, span: &Span, deadline: Duration) -> Result<(), Error> {
         let policy = self.policy();
-        if policy.discontinuities.len() <= self.thresholds.discontinuities {
+        let mut records = &policy.discontinuities[..];
+        // A forced recovery affects all keys, so it makes the finished records before it redundant.
+        let finished = &records[..records.iter().position(Discontinuity::is_unfinished).unwrap_or(records.len())];
+        let recovery = finished.iter().rposition(|event| event.cause == DiscontinuityCause::ForcedRecovery);
+        if let Some(place) = recovery.filter(|_| records.len() > self.thresholds.discontinuities) {
+            self.remove_records(&records[0], &records[place], deadline).await?;
+            records = &records[place..];
+        }
+
+        // Deleted keyspaces count too, so that all stores assign a record to the same section.
+        let sections = Sections::new(self.table().keyspaces_with_tombstones().iter().map(|keyspace| keyspace.id));
+        let own = sections.of(span);
+        let share = if own.0.is_multiple_of(2) { 1 } else { KEYSPACE_SHARE };
+        let is_related =
+            |event: &&Discontinuity| event.cause == DiscontinuityCause::Destruction && sections.of(&event.span) == own;
+        let related: Vec<&Discontinuity> = records.iter().filter(is_related).collect();
+        if related.len() <= (self.thresholds.discontinuities / share).max(MERGED_MAX) {
             return Ok(());
         }
-        let old = &policy.discontinuities[..policy.discontinuities.len() - self.thresholds.discontinuities / 2];
-        let old = &old[..old.iter().position(Discontinuity::is_unfinished).unwrap_or(old.len())];
-        // A forced recovery affects all keys, so it makes the records before it redundant. It is not merged with later ones, which
-        // would end the feeds of all keys at their time.
-        let recovery = old.iter().rposition(|event| event.cause == DiscontinuityCause::ForcedRecovery);
-        if let Some(place) = recovery {
-            self.remove_records(&old[0], &old[place], deadline).await?;
-        }
-        let Some((first, rest)) = old[recovery.map_or(0, |place| place + 1)..].split_first() else { return Ok(()) };
-        let merged = rest.iter().fold(first.clone(), Discontinuity::merged_with);
+        let old = &related[..MERGED_MAX];
+        let merged = old[1..].iter().copied().fold(old[0].clone(), Discontinuity::merged_with);
         // The merged record replaces the newest of them before the others go, so no feed is let through in between. Stores that
-        // do this at the same time all begin at the same record, so each of their records covers what they remove.
+        // do this at the same time all begin at the oldest record, so each of their records covers what they remove.
         self.update(Update::PutSetting(Discontinuity::key_at(merged.at), merged.value()), deadline).await?;
-        self.remove_records(first, &merged, deadline).await
+        for event in old.iter().filter(|event| event.at < merged.at) {
+            self.update(Update::DeleteSettings(Span::only(&Discontinuity::key_at(event.at))), deadline).await?;
+        }
+        Ok(())
     }
 
     /// Removes the records from `first` up to, but not including, `kept`.

@@ -85,3 +85,26 @@ async fn the_retention_period_of_a_keyspace_keeps_only_its_own_history() {
     }
     assert_eq!(reader.get(key).await.unwrap().unwrap(), "paid");
 }
+
+#[tokio::test]
+async fn destructions_in_some_keyspaces_never_end_the_feeds_of_another() {
+    const DESTRUCTIONS: usize = 300;
+    let cluster = with_one_key().await;
+    let destroy = async |prefix: &[u8]| {
+        cluster.client.run(TxnOptions::default(), async |txn| txn.put(prefix, b"value").await).await.unwrap();
+        let destroy = |_: &_| Operation::Destroy(Span::with_prefix(prefix));
+        cluster.client.at_key(&kontiki_txn::key::encode(prefix), destroy).await.unwrap();
+    };
+    let before = cluster.client.timestamp().await.unwrap();
+    destroy(b"x\0\0\0once").await;
+    let feed_began = cluster.client.timestamp().await.unwrap();
+    // These keys lie on both sides of the default keyspace.
+    for prefix in [b"t", b"z"].into_iter().cycle().take(DESTRUCTIONS).chain([b"z"; DESTRUCTIONS]) {
+        destroy(prefix).await;
+    }
+    let policy = cluster.client.policy().await.unwrap();
+    let keyspace = &kontiki_shards::Scope::spans(0)[1];
+    assert_eq!(policy.discontinuity_after(feed_began, keyspace), None);
+    assert!(policy.discontinuity_after(before, keyspace).is_some());
+    assert!(policy.discontinuities.len() < DESTRUCTIONS * 3 / 2, "{}", policy.discontinuities.len());
+}
