@@ -23,8 +23,8 @@ use crate::destination::{Destination, DestinationError};
 const DIRECTORY: &str = "heads/";
 /// Writers of the same cluster can overtake each other, and then try again.
 const ATTEMPTS: usize = 16;
-/// Heads that seem foreign in this many listings are foreign, even if they keep changing.
-const RELISTINGS: usize = 8;
+/// A writer may prune its places after this many heads.
+const PRUNING_INTERVAL: u64 = 32;
 
 /// The state of a cluster that writes backups.
 pub trait Writer {
@@ -37,8 +37,8 @@ pub trait Writer {
     /// A random number for a name.
     fn nonce(&self) -> u64;
 
-    /// The directory no longer depends on the `superseded` places, but on the `newest` ones.
-    fn forget(&self, _superseded: &[Place], _newest: &[Place]) {}
+    /// Called now and then, so that a writer that stores each place can delete old ones. The directory needs the `newest`.
+    fn prune(&self, _newest: &[Place]) {}
 
     /// The ID of the member or store that writes, for people. `None` for a command.
     fn id(&self) -> Option<NonZeroU64> {
@@ -75,18 +75,9 @@ impl<'d> Heads<'d> {
 
     /// Lists the heads. `None` if the writer does not descend from the newest ones.
     fn list_own<W: Writer>(&self, writer: &W) -> Result<Option<Listed>, W::Error> {
-        let mut listed = self.list()?;
-        for _ in 0..RELISTINGS {
-            if listed.heads.is_empty() || writer.descends_from(&listed.newest())? {
-                return Ok(Some(listed));
-            }
-            // Another writer of the same cluster may have superseded these heads meanwhile, and forgotten their places.
-            let earlier = std::mem::replace(&mut listed, self.list()?);
-            if earlier.oldest_kept() == listed.oldest_kept() {
-                break;
-            }
-        }
-        Ok(None)
+        let listed = self.list()?;
+        let is_own = listed.heads.is_empty() || writer.descends_from(&listed.newest())?;
+        Ok(is_own.then_some(listed))
     }
 
     /// The member or store that has written here last, unless the newest heads are from commands.
@@ -138,17 +129,34 @@ impl<'d> Heads<'d> {
         let mut old = listed.paths.iter().filter(|(sequence, _)| *sequence < kept);
         // A head that stays does no harm, and some destinations forbid deletion.
         drop(old.try_for_each(|(_, path)| self.destination.remove(path)));
-        let superseded: Vec<Place> =
-            listed.heads.iter().filter(|head| head.sequence < kept).map(|head| head.place).collect();
-        writer.forget(&superseded, &listed.newest());
+        if listed.sequence().is_multiple_of(PRUNING_INTERVAL) {
+            writer.prune(&listed.newest());
+        }
     }
 }
 
 /// Notices writes to the directories of other branches.
 #[derive(Debug, Default)]
 pub struct OtherWriters {
-    /// The last sequence number of each directory, and when it was last seen to grow.
-    seen: BTreeMap<String, (u64, Option<Duration>)>,
+    /// The end of each directory, and when it was last seen to grow.
+    seen: BTreeMap<String, (End, Option<Duration>)>,
+}
+
+/// The last sequence number of a directory's heads, and the name of its last backup file. An idle etcd store adds backups, but
+/// no heads.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct End(u64, Option<String>);
+
+impl End {
+    fn of(destination: &dyn Destination, directory: &str) -> Result<End, DestinationError> {
+        let backups = destination.list(&format!("{directory}/backups/"))?.files;
+        let sequence = Heads::of(destination, directory).list()?.sequence();
+        Ok(End(sequence, backups.into_iter().map(|(name, _)| name).max()))
+    }
+
+    fn is_after(&self, earlier: &End) -> bool {
+        self.0 > earlier.0 || self.1 > earlier.1
+    }
 }
 
 impl OtherWriters {
@@ -160,13 +168,12 @@ impl OtherWriters {
     pub fn find(&mut self, destination: &dyn Destination, directories: &[String], now: Duration) -> Option<String> {
         self.seen.retain(|directory, _| directories.contains(directory));
         for directory in directories {
-            let listed = Heads::of(destination, directory).list();
-            let listed =
-                listed.inspect_err(|error| tracing::warn!(%error, "cannot check another branch of the backups"));
-            let Ok(sequence) = listed.map(|listed| listed.sequence()) else { continue };
-            let seen = self.seen.entry(directory.clone()).or_insert((sequence, None));
-            if sequence > seen.0 {
-                *seen = (sequence, Some(now));
+            let end = End::of(destination, directory);
+            let end = end.inspect_err(|error| tracing::warn!(%error, "cannot check another branch of the backups"));
+            let Ok(end) = end else { continue };
+            let seen = self.seen.entry(directory.clone()).or_insert_with(|| (end.clone(), None));
+            if end.is_after(&seen.0) {
+                *seen = (end, Some(now));
             }
         }
         let is_recent = |grown: Duration| now.saturating_sub(grown) < OtherWriters::ACTIVE_FOR;

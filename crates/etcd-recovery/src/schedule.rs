@@ -61,6 +61,7 @@ impl Subject for Member<'_> {
         }
         let Some(chosen) = self.shared.current() else {
             self.shared.progress.other_writer.idle();
+            self.other_writers.take();
             if let Err(error) = self.watch() {
                 tracing::warn!(%error, "cannot check the existing backups");
             }

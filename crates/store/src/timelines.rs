@@ -11,7 +11,7 @@ use kontiki_raft::Index;
 use kontiki_world::Entropy;
 
 /// The feature level that the entry and the checkpoint need.
-const LEVEL: u32 = 1;
+pub(crate) const LEVEL: u32 = 1;
 /// Follows the member and the token of an entry, where a command would begin with its version.
 const TIMELINE: u8 = 0x85;
 /// The member and the token.

@@ -201,4 +201,6 @@ fn another_writer_is_reported_only_while_its_directory_grows() {
     copy.execute();
     assert_eq!(Heads::of(&storage, "d").advance(&copy).unwrap(), Ownership::Own);
     assert_eq!([find(1), find(15), find(16)], [Some("memory:/d".to_owned()), Some("memory:/d".to_owned()), None]);
+    storage.write("d/backups/2.snapshot", b"").unwrap();
+    assert!(find(17).is_some(), "an idle writer adds backups, but no heads");
 }

@@ -29,8 +29,8 @@ pub const HISTORY_HEADER: &str = "kontiki-history";
 pub const TENANTS_HEADER: &str = "kontiki-tenants";
 /// The header beside it with [`BackupFigures::branch`](kontiki_store::BackupFigures::branch), in hexadecimal.
 pub const BACKUP_BRANCH_HEADER: &str = "kontiki-backup-branch";
-/// In a request, this header asks for the store's current timelines instead of its state. In a response, it says that the
-/// member knows such requests.
+/// In a request, this header asks for the store's current timelines instead of its state. In a response, it says that all
+/// members know such requests.
 #[doc(hidden)]
 pub const TIMELINES_HEADER: &str = "kontiki-timelines";
 
@@ -46,8 +46,10 @@ pub(crate) fn headers(server: &Server) -> HeaderMap {
     };
     let host = server.store.tenants().and_then(|tenants| tenants.running());
     let tenants = host.map(|host| (TENANTS_HEADER, host.figures().serving)).filter(|(_, count)| *count > 0);
-    [(HISTORY_HEADER, history.get()), (BACKUP_BRANCH_HEADER, u64::from(branch)), (TIMELINES_HEADER, 1)]
+    let timelines = server.store.has_timelines().then_some((TIMELINES_HEADER, 1));
+    [(HISTORY_HEADER, history.get()), (BACKUP_BRANCH_HEADER, u64::from(branch))]
         .into_iter()
+        .chain(timelines)
         .chain(tenants)
         .filter_map(header)
         .collect()

@@ -19,8 +19,10 @@ use crate::error::BackupError;
 use crate::repository::Repository;
 
 const PLACES: &str = "/kontiki/backups/places/";
-/// Each directory needs two places. Others are from attempts that have failed, or from directories that are no longer used.
-const PLACES_MAX: usize = 2_000;
+/// A directory needs only its last two places. The others let the cluster continue a recent copy of the directory.
+const PLACES_PER_DIRECTORY: usize = 1_000;
+/// Removes the places of directories that are no longer used.
+const PLACES_MAX: usize = 5_000;
 /// A leader change interrupts a write to placement, so it is attempted this often.
 const WRITE_ATTEMPTS: u32 = 4;
 
@@ -38,6 +40,10 @@ pub struct Branches<'c> {
     pub repository: &'c Repository,
     pub client: &'c Client,
     pub author: Author,
+}
+
+fn key_of(id: u64) -> Bytes {
+    Bytes::from(format!("{PLACES}{id:016x}"))
 }
 
 /// The index of a place is the revision that has created its setting.
@@ -106,26 +112,42 @@ impl Branches<'_> {
         Ok(())
     }
 
-    fn delete_places(&self, superseded: &[Place], newest: &[Place]) -> Result<(), BackupError> {
+    /// The value of the places that are committed for this directory.
+    fn tag(&self) -> Bytes {
+        let address = self.repository.destination.show(&self.repository.directory());
+        Bytes::from(format!("{:08x}", crc32c::crc32c(address.as_bytes())))
+    }
+
+    fn delete_old_places(&self, newest: &[Place]) -> Result<(), BackupError> {
         let mut known = self.settings(Span::with_prefix(PLACES.as_bytes()))?;
         known.cold_sort_by_key(|setting| setting.created);
-        for (age, setting) in known.iter().rev().enumerate() {
-            let is_among = |places: &[Place]| place_of(setting).is_some_and(|place| places.contains(&place));
-            if (age >= PLACES_MAX || is_among(superseded)) && !is_among(newest) {
+        let (tag, mut kept, mut kept_here) = (self.tag(), 0, 0);
+        for setting in known.iter().rev() {
+            let is_here = setting.value == tag;
+            let is_old = kept >= PLACES_MAX || is_here && kept_here >= PLACES_PER_DIRECTORY;
+            if is_old && place_of(setting).is_none_or(|place| !newest.contains(&place)) {
                 self.call(Placement::DeleteSettings(Span::only(&setting.key)))?;
+            } else {
+                kept += 1;
+                kept_here += usize::from(is_here);
             }
         }
         Ok(())
     }
 
-    /// Commits a new random ID, and returns its key.
-    fn commit_place(&self) -> Result<Bytes, BackupError> {
+    /// The place with this random ID, if the cluster has committed it.
+    fn find_place(&self, id: u64) -> Result<Option<Place>, BackupError> {
+        Ok(self.settings(Span::only(&key_of(id)))?.first().and_then(place_of))
+    }
+
+    /// Commits a new random ID, and returns it.
+    fn commit_place(&self) -> Result<u64, BackupError> {
         let mut attempts = 1;
         loop {
-            let key = Bytes::from(format!("{PLACES}{:016x}", self.nonce()));
-            let request = Request::Placement(Placement::PutSetting(key.clone(), Bytes::new()));
+            let id = self.nonce();
+            let request = Request::Placement(Placement::PutSetting(key_of(id), self.tag()));
             match self.repository.host.wait(self.client.call(request))? {
-                Ok(_) => return Ok(key),
+                Ok(_) => return Ok(id),
                 Err(Error::Unknown(_) | Error::Unavailable(_) | Error::Busy) if attempts < WRITE_ATTEMPTS => {
                     attempts += 1
                 }
@@ -140,23 +162,24 @@ impl Writer for Branches<'_> {
     type Error = BackupError;
 
     fn descends_from(&self, places: &[Place]) -> Result<bool, BackupError> {
-        let known: Vec<Place> =
-            self.settings(Span::with_prefix(PLACES.as_bytes()))?.iter().filter_map(place_of).collect();
-        Ok(places.iter().all(|place| known.contains(place)))
+        for place in places {
+            if self.find_place(place.timeline)? != Some(*place) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     fn place(&self) -> Result<Option<Place>, BackupError> {
-        let key = self.commit_place()?;
-        let place = self.settings(Span::only(&key))?.first().and_then(place_of);
-        place.map(Some).ok_or(BackupError::UnexpectedResponse)
+        self.find_place(self.commit_place()?)?.map(Some).ok_or(BackupError::UnexpectedResponse)
     }
 
     fn nonce(&self) -> u64 {
         self.repository.host.entropy.draw()
     }
 
-    fn forget(&self, superseded: &[Place], newest: &[Place]) {
-        if let Err(problem) = self.delete_places(superseded, newest) {
+    fn prune(&self, newest: &[Place]) {
+        if let Err(problem) = self.delete_old_places(newest) {
             tracing::debug!(%problem, "cannot delete old records of backup files");
         }
     }

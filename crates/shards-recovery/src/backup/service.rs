@@ -362,6 +362,10 @@ impl Service {
         };
         publish(&recorder);
         loop {
+            // The backups move if the destination was replaced, and the changes must follow them.
+            if self.branch.load(Relaxed) != repository.branch {
+                return Err(BackupError::NewTimeline);
+            }
             let next_step = self.host().now() + interval.min(READ_INTERVAL);
             recorder.step(interval)?;
             self.monitor.state().changes.succeeded = Some(self.host().now());
@@ -402,6 +406,7 @@ impl scheduler::Subject for Service {
         if !is_in_charge(&self.store) || awaits_recorder {
             self.note(Subject::Sharing, None);
             self.note(Subject::OtherWriter, None);
+            *self.other_writers.lock() = OtherWriters::default();
             self.monitor.state().listing = None;
             return Ok(Survey::Standby);
         }

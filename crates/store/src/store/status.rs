@@ -108,6 +108,13 @@ impl Store {
         self.0.link.history.lock().clone()
     }
 
+    /// Whether the cluster's feature level has timelines.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_timelines(&self) -> bool {
+        self.levels().is_committed(crate::timelines::LEVEL)
+    }
+
     /// Says if members of this cluster belong to another lineage, or another cluster has this member's address.
     #[must_use]
     #[doc(alias("split brain", "lineage"))]

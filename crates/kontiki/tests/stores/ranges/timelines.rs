@@ -1,6 +1,6 @@
 //! Point-in-time recovery across the events that a change log cannot simply follow.
 
-use kontiki_shards::{Client, Operation, Placement, Request, Response, Scope, Span};
+use kontiki_shards::{Client, Operation, Scope, Span};
 use kontiki_txn::{Timestamp, key};
 
 use super::destinations::until_saved;
@@ -187,7 +187,7 @@ async fn a_keyspace_rollback_that_would_fill_the_store_changes_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restored_cluster_keeps_one_branch_and_few_records_of_its_files() {
+async fn a_restored_cluster_keeps_one_branch() {
     let dir = tempfile::tempdir().unwrap();
     let to = |name: &str| format!("--backup-to={}", dir.path().join(name).display());
     let from = |name: &str| format!("--from {}", dir.path().join(name).display());
@@ -197,12 +197,25 @@ async fn a_restored_cluster_keeps_one_branch_and_few_records_of_its_files() {
     let restored = Operated::start(1, &[&to("restored"), OFTEN]).await;
     until_saved(&restored.terminal, &from("restored"), Timestamp::ZERO).await;
     restored.terminal.text(&format!("backups restore {}", from("source"))).await;
-    for _ in 0..20 {
-        restored.terminal.text("backups now").await;
-    }
+    restored.terminal.text("backups now").await;
     let listed = restored.terminal.json(&format!("backups list {}", from("restored"))).await;
     assert_eq!(listed["clusters"].as_array().unwrap().len(), 1, "{listed}");
-    let request = Request::Placement(Placement::Settings(Span::with_prefix(b"/kontiki/backups/places/")));
-    let Ok(Response::Settings(_, places)) = restored.client.call(request).await else { panic!("no settings") };
-    assert!((2..15).contains(&places.len()), "{places:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_continues_a_recent_copy_of_its_destination() {
+    let dir = tempfile::tempdir().unwrap();
+    let [first, moved] = ["first", "moved"].map(|name| dir.path().join(name));
+    let cluster = Operated::start(1, &[]).await;
+    let back_up =
+        async |to: &std::path::Path| cluster.terminal.text(&format!("backups now --to {}", to.display())).await;
+    back_up(&first).await;
+    assert!(std::process::Command::new("cp").arg("-R").args([&first, &moved]).status().unwrap().success());
+    for to in [&first, &first, &first, &moved, &moved, &moved, &first] {
+        back_up(to).await;
+    }
+    for from in [first, moved] {
+        let listed = cluster.terminal.json(&format!("backups list --from {}", from.display())).await;
+        assert_eq!(listed["clusters"].as_array().unwrap().len(), 1, "{listed}");
+    }
 }

@@ -7,7 +7,7 @@ use kontiki_backups::{Host, flags};
 use kontiki_cli::Failure;
 use kontiki_shards_recovery::BackupError;
 use kontiki_shards_recovery::backup::branch::{Author, Branches};
-use kontiki_shards_recovery::repository::{Repository, parse_directory};
+use kontiki_shards_recovery::repository::{Backup, Repository, parse_directory};
 use kontiki_shards_recovery::restore::{Catalog, Chosen, Moment, Window};
 
 use crate::ranges::args::{Connection, SourceArgs};
@@ -69,7 +69,12 @@ pub async fn choose(args: &SourceArgs, moment: Moment, connection: &Connection) 
         found.retain(has_backup);
     }
     if let Some(own) = own_branch(&found, connection).await? {
-        found.retain(|catalog| catalog.repository.branch == own);
+        // For a time before that branch began, the operator must choose among the others.
+        let is_in_time = |backup: &Backup| moment.time.is_none_or(|time| backup.at <= time);
+        let is_meant = |catalog: &Catalog| catalog.repository.branch == own && catalog.backups.iter().any(is_in_time);
+        if found.iter().any(is_meant) {
+            found.retain(is_meant);
+        }
     }
     if found.len() > 1 {
         return Err(ambiguous(&found).await);
