@@ -1,4 +1,4 @@
-//! Receives the snapshot of a running cluster into a temporary file.
+//! Gets the snapshot of a running cluster or a stopped member.
 
 use std::fs::File;
 use std::io::Write;
@@ -9,6 +9,9 @@ use kontiki_cli::Failure;
 use kontiki_cli::progress::Progress;
 use kontiki_etcd_client::Context;
 use kontiki_etcd_files::Error as FileError;
+use kontiki_store::recovery::extract_tenant;
+use kontiki_store::{SnapshotStream, offline_snapshot};
+use tempfile::TempDir;
 
 use crate::etcd::Error;
 
@@ -32,6 +35,19 @@ pub fn warn_of_missing_tenants() {
          each of them with `kontiki snapshot save --tenant NAME`, or enable scheduled backups with --backup-to and \
          restore them with `kontiki tenant restore --all`"
     );
+}
+
+/// A tenant, or else the default tenant's last checkpoint, from the directory of a stopped member. The stream needs the
+/// temporary directory.
+pub fn read_stopped(data_dir: &Path, tenant: Option<&str>) -> Result<(SnapshotStream, Option<TempDir>), Failure> {
+    let Some(name) = tenant else {
+        return Ok((offline_snapshot(data_dir).map_err(|error| Failure::error(error.to_string()))?, None));
+    };
+    let scratch = tempfile::Builder::new().prefix("kontiki-tenant-").tempdir().map_err(|error| {
+        Failure::io(format!("cannot create a temporary directory: {error}. Set TMPDIR to a writable directory"))
+    })?;
+    let stream = extract_tenant(data_dir, name, scratch.path()).map_err(|error| Failure::error(error.to_string()))?;
+    Ok((stream, Some(scratch)))
 }
 
 /// Receives a snapshot from the first endpoint that can be reached.

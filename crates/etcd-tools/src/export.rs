@@ -14,7 +14,7 @@ use kontiki_etcd_client::settings::Settings;
 use kontiki_etcd_files::{Database, Error as FileError};
 use kontiki_kv::Kv;
 use kontiki_kv::standby::Phase;
-use kontiki_store::{SnapshotOrigin, offline_snapshot};
+use kontiki_store::SnapshotOrigin;
 use kontiki_world::data_dir::directory_of;
 
 use crate::download::{append, download};
@@ -50,7 +50,7 @@ pub fn run(args: ExportArgs) -> ExitCode {
 }
 
 fn export(ExportArgs { file: path, data_dir, snapshot, settings }: ExportArgs) -> Result<(), Failure> {
-    if snapshot.is_some() || data_dir.is_some() {
+    if snapshot.is_some() {
         settings.refuse_tenant()?;
     }
     let dir = directory_of(&path);
@@ -68,7 +68,8 @@ fn export(ExportArgs { file: path, data_dir, snapshot, settings }: ExportArgs) -
     let is_of_file = snapshot.is_some();
     let source = match (snapshot, data_dir) {
         (Some(snapshot), _) => snapshot,
-        (None, Some(data_dir)) => read_stopped(&data_dir, received.file(), dir).map(|()| received.path().to_owned())?,
+        (None, Some(data_dir)) => copy_stopped(&data_dir, settings.tenant.as_deref(), received.file(), dir)
+            .map(|()| received.path().to_owned())?,
         (None, None) => fetch(settings, received.file(), dir).map(|()| received.path().to_owned())?,
     };
     let (state, origin) = with_plain_file(&source, dir, |plain| {
@@ -110,10 +111,11 @@ fn export(ExportArgs { file: path, data_dir, snapshot, settings }: ExportArgs) -
     print(text.as_bytes()).map_err(Failure::io)
 }
 
-fn read_stopped(data_dir: &Path, file: &File, dir: &Path) -> Result<(), Failure> {
-    let advice = "To export another tenant, start the member, and use --endpoints with --tenant NAME";
-    crate::scope::note_directory(data_dir, "export --data-dir", advice);
-    let mut stream = offline_snapshot(data_dir).map_err(Error::from)?;
+fn copy_stopped(data_dir: &Path, tenant: Option<&str>, file: &File, dir: &Path) -> Result<(), Failure> {
+    if tenant.is_none() {
+        crate::scope::note_directory(data_dir, "export --data-dir", crate::scope::USE_FLAG);
+    }
+    let (mut stream, _scratch) = crate::download::read_stopped(data_dir, tenant)?;
     while let Some(blob) = stream.next_blob().map_err(|error| Failure::error(error.to_string()))? {
         append(file, &blob.bytes, dir)?;
     }

@@ -289,6 +289,10 @@ fn carry_out(TenantArgs { mut settings, command }: TenantArgs) -> Result<(), Fai
                 return restore_all::run(&runtime, &admin, &flags, matches!(format, Format::Json));
             };
             let tenant = restore::run(&runtime, &admin, name, &flags, change.port.is_some())?;
+            if flags.dry_run {
+                eprintln!("This was a dry run. Nothing was changed");
+                return Ok(());
+            }
             if has_change {
                 let advice =
                     "The data was restored, but the settings were not applied. Apply them with `kontiki tenant set`";

@@ -671,7 +671,7 @@ impl SnapshotSource for Rows {
 pub(crate) mod apply;
 mod conflict;
 mod duties;
-mod execute;
+pub(crate) mod execute;
 mod metadata;
 pub(crate) mod receiving;
 mod resting;

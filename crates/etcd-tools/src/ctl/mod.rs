@@ -211,7 +211,7 @@ pub fn run(args: CtlArgs, program: fn() -> Command) -> ExitCode {
     let outcome = runtime().and_then(|runtime| {
         runtime.block_on(async {
             if command.is_offline() {
-                if matches!(command, Family::Snapshot(_)) {
+                if matches!(&command, Family::Snapshot(command) if !matches!(command, snapshot::SnapshotCommand::Save(_))) {
                     settings.refuse_tenant()?;
                 }
                 return dispatch(&Context::offline(settings), command, program).await;

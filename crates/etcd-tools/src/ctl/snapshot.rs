@@ -11,7 +11,7 @@ use kontiki_cli::pipes::with_plain_file;
 use kontiki_cli::progress::Progress;
 use kontiki_etcd_client::Context;
 use kontiki_etcd_files::Database;
-use kontiki_store::{SnapshotFile, SnapshotHeader, SnapshotOrigin, offline_snapshot};
+use kontiki_store::{SnapshotFile, SnapshotHeader, SnapshotOrigin};
 
 use super::restore::{self, RestoreArgs};
 use super::show::{self, print};
@@ -51,7 +51,8 @@ pub struct SaveArgs {
     /// Output file; - writes to standard output. An existing file is replaced only after the new snapshot is complete
     #[arg(num_args = 0..)]
     file: Vec<PathBuf>,
-    /// Read the last checkpoint of a stopped member from its data directory, instead of connecting to a running member
+    /// Read the last checkpoint of a stopped member from its data directory, instead of connecting to a running member.
+    /// With --tenant, the tenant's log is applied too
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
 }
@@ -62,7 +63,7 @@ pub async fn run(context: &Context, command: SnapshotCommand) -> Result<(), Fail
         SnapshotCommand::Save(args) => {
             let path = only_file("save", &args.file)?;
             match args.data_dir {
-                Some(data_dir) => save_stopped(&data_dir, path),
+                Some(data_dir) => save_stopped(&data_dir, context.settings.tenant.as_deref(), path),
                 None => save(context, path).await,
             }
         }
@@ -125,8 +126,8 @@ async fn save(context: &Context, path: &Path) -> Result<(), Failure> {
     finish(saving, &text)
 }
 
-fn save_stopped(data_dir: &Path, path: &Path) -> Result<(), Failure> {
-    let mut stream = offline_snapshot(data_dir).map_err(|error| Failure::error(error.to_string()))?;
+fn save_stopped(data_dir: &Path, tenant: Option<&str>, path: &Path) -> Result<(), Failure> {
+    let (mut stream, _scratch) = crate::download::read_stopped(data_dir, tenant)?;
     if stream.omits_tenants() {
         crate::download::warn_of_missing_tenants();
     }
@@ -138,6 +139,16 @@ fn save_stopped(data_dir: &Path, path: &Path) -> Result<(), Failure> {
     }
     drop(progress);
     let header = stream.header();
+    if let Some(name) = tenant {
+        let text = format!(
+            "Snapshot saved at {}\nIt contains tenant {name} (ID {:x}) at revision {}, with all entries in this member's \
+             log.\nOther members may have later writes, and the last entries may never have been acknowledged.\n",
+            path.display(),
+            header.cluster_id,
+            header.revision,
+        );
+        return finish(saving, &text);
+    }
     let text = format!(
         "Snapshot saved at {}\nIt contains the member's last checkpoint: revision {}, log index {}. Later log entries \
          are not included,\nbecause a single member cannot tell which of them were committed. If the cluster is \

@@ -74,6 +74,9 @@ pub struct RestoreFlags {
     /// Confirm that --replace may overwrite the tenant with a snapshot that was taken from another tenant
     #[arg(long, requires = "replace")]
     allow_other_tenant: bool,
+    /// Check the backup, and show what would be restored and all warnings, without changing anything
+    #[arg(long, conflicts_with = "all")]
+    pub dry_run: bool,
     /// Retention period during which the replaced tenant can be recovered
     #[arg(long, default_value = "7d", value_name = "TIME", requires = "replace", value_parser = time::span_of)]
     keep: Duration,
@@ -122,6 +125,8 @@ pub fn run(
     let replace = flags.replace.then_some(flags.keep);
     let mut restore = Restore { replace, bump_revision: flags.bump_revision, ..Restore::default() };
     let replaced = runtime.block_on(admin.check_restore(name, &restore))?;
+    restore.is_dry_run = flags.dry_run;
+    restore.may_open_tenant = replaced.is_some() && runtime.block_on(admin.may_have_authentication(name));
     let replaced = replaced.as_ref().and_then(backups::owner);
     // Release 0.1.2 has no tokens, asks for no confirmation, and would reject the parameter.
     let asks_for_confirmation = replaced.as_ref().is_some_and(|replaced| replaced.tokens.is_some());
@@ -174,18 +179,24 @@ pub fn run(
 
     let base = plan.point.chain.base.name;
     eprintln!("Restoring the backup taken at {} (revision {})", time::show(base.time), base.revision);
+    if !replays && plan.point.has_changes() {
+        eprintln!(
+            "WARNING: the change log is not replayed, so later changes of keys, users and roles are left out. It \
+             continues to revision {}, as of {}; to restore a later state, use --time, --revision or --latest",
+            plan.point.chain.last(),
+            time::show(plan.point.chain.until())
+        );
+    }
     let is_complete = matches!(coverage, Coverage::Complete);
     let restored = backups::restore(runtime, admin, name, &plan.point, &restore, is_complete)?;
     match restored.replayed {
         Some(description) => eprint!("{description}"),
-        None if plan.point.has_changes() => eprintln!(
-            "The change log was not replayed. It continues to revision {}, as of {}; to restore a later state, use \
-             --time, --revision or --latest",
-            plan.point.chain.last(),
-            time::show(plan.point.chain.until())
-        ),
         None if target != Target::Latest => eprintln!("The change log has no changes after this backup"),
         None => {}
+    }
+    if flags.dry_run {
+        coverage.warn(None);
+        return Ok(restored.tenant);
     }
     let is_replaced = replaced.as_ref().is_some_and(|it| it.id == plan.point.repository.name.cluster);
     coverage.warn(is_replaced.then(|| base.to_string()));

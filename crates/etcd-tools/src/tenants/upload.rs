@@ -34,6 +34,23 @@ pub struct Restore {
     pub allows_other_tenant: bool,
     /// What the tenant gets back if its name is free.
     pub settings: Option<RestoredSettings>,
+    /// Set if the tenant that is replaced has, or may have, authentication enabled.
+    pub may_open_tenant: bool,
+    /// Ends before the upload.
+    pub is_dry_run: bool,
+}
+
+impl Restore {
+    /// Warns before a protected tenant is replaced by one that is open.
+    fn check_authentication<E>(&self, name: &str, has_it: impl FnOnce() -> Result<bool, E>) -> Result<(), E> {
+        if self.may_open_tenant && !has_it()? {
+            eprintln!(
+                "WARNING: authentication is disabled in the data that replaces tenant {name}. Anyone who can connect \
+                 to the tenant can then read and write all of its keys, until you enable authentication in it"
+            );
+        }
+        Ok(())
+    }
 }
 
 impl Admin {
@@ -60,11 +77,23 @@ impl Admin {
         Ok(replaced)
     }
 
-    /// Sends a file that is not compressed. Returns the tenant when it is served.
+    /// False only if the cluster confirms that authentication is disabled in a tenant.
+    pub async fn may_have_authentication(&self, name: &str) -> bool {
+        let answer = self.ask(Method::GET, &format!("/{name}/auth"), &Value::Null).await;
+        !answer.is_ok_and(|answer| answer["enabled"] == false)
+    }
+
+    /// Sends a file that is not compressed. Returns the tenant when it is served, or null after a dry run.
     pub async fn restore(&self, name: &str, file: &Path, restore: &Restore) -> Result<Value, Failure> {
         refuse_ranges_backup(file)?;
-        let (pieces, bytes) = if Database::is_one(file) { converted(file)? } else { as_it_is(file)? };
-        self.upload(name, pieces, bytes, restore).await
+        if Database::is_one(file) {
+            let converted = SnapshotStream::of_state(load::snapshot(file, true, &std::env::temp_dir())?);
+            return self.restore_stream(name, converted, restore).await;
+        }
+        // The member checks the file, too, but its errors would name its own copy.
+        let checked = SnapshotFile::open(file, true, &mut |_| ()).map_err(Error::from)?;
+        restore.check_authentication(name, || checked.has_authentication()).map_err(Error::from)?;
+        self.upload(name, as_it_is(file)?, checked.bytes(), restore).await
     }
 
     /// The same for a snapshot that is not in a file.
@@ -74,11 +103,15 @@ impl Admin {
         stream: SnapshotStream,
         restore: &Restore,
     ) -> Result<Value, Failure> {
+        restore.check_authentication(name, || stream.has_authentication()).map_err(Failure::caused_by)?;
         let (pieces, bytes) = streamed(stream);
         self.upload(name, pieces, bytes, restore).await
     }
 
     async fn upload(&self, name: &str, pieces: Pieces, bytes: u64, restore: &Restore) -> Result<Value, Failure> {
+        if restore.is_dry_run {
+            return Ok(Value::Null);
+        }
         // Release 0.1.2 rejects the later parameters, so they are sent only when they are needed.
         let mut path = format!("/{name}/snapshot?bump_revision={}", restore.bump_revision);
         if let Some(keep) = restore.replace {
@@ -100,23 +133,17 @@ impl Admin {
     }
 }
 
-fn converted(path: &Path) -> Result<(Pieces, u64), Error> {
-    Ok(streamed(SnapshotStream::of_state(load::snapshot(path, true, &std::env::temp_dir())?)))
-}
-
 fn streamed(mut stream: SnapshotStream) -> (Pieces, u64) {
     let bytes = stream.estimated_bytes();
     let next = move || stream.next_blob().map(|blob| blob.map(|blob| blob.bytes)).map_err(io::Error::other).transpose();
     (Box::new(std::iter::from_fn(next)), bytes)
 }
 
-/// The member checks the file, too, but its errors would name its own copy.
-fn as_it_is(path: &Path) -> Result<(Pieces, u64), Failure> {
-    let bytes = SnapshotFile::open(path, true, &mut |_| ()).map_err(Error::from)?.bytes();
+fn as_it_is(path: &Path) -> Result<Pieces, Failure> {
     let file = File::open(path).map_err(|error| Failure::io(format!("cannot open {}: {error}", path.display())))?;
     let next = move || {
         let mut piece = Vec::new();
         (&file).take(PIECE_BYTES).read_to_end(&mut piece).map(|read| (read > 0).then(|| piece.into())).transpose()
     };
-    Ok((Box::new(std::iter::from_fn(next)), bytes))
+    Ok(Box::new(std::iter::from_fn(next)))
 }

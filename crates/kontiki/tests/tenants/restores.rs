@@ -94,11 +94,58 @@ async fn a_tenant_is_restored_to_a_point_in_time_with_its_users() {
     );
 
     let in_place = format!("tenant restore shop --replace --from {from}");
-    assert!(warnings(&site, &in_place).contains("The change log was not replayed"));
+    assert!(warnings(&site, &in_place).contains("the change log is not replayed"));
     // The moment is in the files of the tenant that has just been replaced.
     let said = warnings(&site, &format!("{in_place} --time {time}"));
     assert!(said.contains("Users, roles and leases are restored to the same point in time"), "{said}");
     assert_eq!(state("shop"), ["first", "early\n"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_warns_before_it_disables_authentication() {
+    const OPENS: &str = "authentication is disabled in the data";
+    let directory = tempfile::tempdir().unwrap();
+    let from = directory.path().display();
+    let site = Site::start(1, &[&format!("--backup-to={from}"), OFTEN]).await;
+    site.told("tenant create shop");
+    until_saved(&site, directory.path(), "shop");
+    site.told("ctl --tenant shop put key first");
+    site.told("snapshot save --tenant shop open.db");
+    let replace = |source: &str| warnings(&site, &format!("tenant restore shop --replace --dry-run {source}"));
+    assert!(!replace("--snapshot open.db").contains(OPENS));
+
+    for line in ["user add root:pw", "user grant-role root root", "auth enable"] {
+        site.told(&format!("ctl --tenant shop {line}"));
+    }
+    site.told("snapshot save --tenant shop --user root:pw closed.db");
+    for source in ["--snapshot open.db", &format!("--from {from}")] {
+        assert!(replace(source).contains(OPENS), "{source}");
+    }
+    for source in ["--snapshot closed.db", &format!("--from {from} --latest")] {
+        assert!(!replace(source).contains(OPENS), "{source}");
+    }
+    site.refuses("ctl --tenant shop get key", "user name is empty");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tenant_is_extracted_from_the_directory_of_a_stopped_member() {
+    let mut site = Site::start(1, &[]).await;
+    site.told("tenant create shop");
+    site.told("ctl --tenant shop put key of-shop");
+    site.told("ctl put key of-default");
+    site.cluster.terminate(0).await;
+    let stopped = format!("--data-dir={}", site.cluster.data_dir(0).display());
+    let file = site.cluster.directory().join("shop.db").display().to_string();
+    let at = site.cluster.directory();
+    told(at, &["snapshot", "save", &stopped, "--tenant=shop", &file]);
+    told(at, &["export", &stopped, "--tenant=shop", &format!("{file}.etcd")]);
+    assert!(refused(at, &["snapshot", "save", &stopped, "--tenant=blog", &file]).contains("has no tenant"));
+
+    let other = Site::start(1, &[]).await;
+    for (name, file) in [("saved", file.clone()), ("exported", format!("{file}.etcd"))] {
+        other.told(&format!("tenant restore {name} --snapshot {file}"));
+        assert_eq!(other.get(name, "key"), "of-shop");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

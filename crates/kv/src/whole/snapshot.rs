@@ -11,6 +11,7 @@ use redb::{
     CursorError, Durability, ReadOnlyDatabase, ReadTransaction, ReadableDatabase, StorageBackend, WriteTransaction,
 };
 
+use crate::apply::auth;
 use crate::error::{KvError, storage};
 use crate::file::base::{Base, FORMAT_ROW, File, OPAQUE_ROW, create_tables, holds_state, open_table, write_receiving};
 use crate::file::pending::{self, Merged, ReadTable};
@@ -85,6 +86,14 @@ impl SnapshotSource {
     #[must_use]
     pub fn opaque(&self) -> &Bytes {
         self.base.opaque()
+    }
+
+    /// Whether authentication is on.
+    ///
+    /// # Errors
+    /// If the state file cannot be read.
+    pub fn has_authentication(&self) -> Result<bool, KvError> {
+        self.base.get(Table::Auth, auth::STATE_ROW)?.map_or(Ok(false), |row| auth::is_enabled_in(&row))
     }
 
     /// The next piece, of about `max_bytes`, or more if a row is larger. None after the last piece.

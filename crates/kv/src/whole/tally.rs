@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use kontiki_checksummed_file::FORMAT;
 
+use crate::apply::auth;
 use crate::error::KvError;
 use crate::file::base::{FORMAT_ROW, MARK_ROW, Mark, OPAQUE_ROW};
 use crate::read::count::decode_live;
@@ -21,6 +22,7 @@ pub struct SnapshotTally {
     format: Option<u32>,
     mark: Option<Mark>,
     opaque: Vec<u8>,
+    has_authentication: bool,
 }
 
 /// The content of a complete snapshot.
@@ -63,6 +65,9 @@ impl SnapshotTally {
                 Table::Meta if key == FORMAT_ROW => self.format = value.try_into().ok().map(u32::from_be_bytes),
                 Table::Meta if key == MARK_ROW => self.mark = Mark::decode(value),
                 Table::Meta if key == OPAQUE_ROW => self.opaque = value.to_vec(),
+                Table::Auth if key == auth::STATE_ROW => {
+                    self.has_authentication = auth::is_enabled_in(&Bytes::copy_from_slice(value)).unwrap_or(false);
+                }
                 _ => {}
             }
             match &mut self.last {
@@ -80,6 +85,12 @@ impl SnapshotTally {
     #[must_use]
     pub fn keys(&self) -> u64 {
         self.keys
+    }
+
+    /// Whether authentication is on. That is known after the last piece.
+    #[must_use]
+    pub fn has_authentication(&self) -> bool {
+        self.has_authentication
     }
 
     /// The bytes that were stored with the checkpoint. They are known after the last piece.

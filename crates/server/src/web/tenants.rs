@@ -138,6 +138,7 @@ async fn answer(server: &Arc<Server>, request: Request<Body>) -> Result<Value, S
     let (host, record) = match (&head.method, &path[..]) {
         (&Method::GET, []) => return list(server, host.as_deref()).await,
         (&Method::GET, [name]) => (existing(name)?, Ok(find(&*existing(name)?, name).await?)),
+        (&Method::GET, [name, "auth"]) => return show_auth(&existing(name)?, name).await,
         (&Method::PUT, [name]) => {
             let change = certificates::checked(server, read::<Change>(body).await?)?;
             let host = founded(name).await?;
@@ -199,6 +200,13 @@ async fn find(host: &Host, name: &str) -> Result<Arc<Record>, Status> {
         ))),
         found => found.map_err(errors::tenant),
     }
+}
+
+/// This is not part of a tenant's description, because it wakes the tenant.
+async fn show_auth(host: &Arc<Host>, name: &str) -> Result<Value, Status> {
+    let tenant = host.visit(find(host, name).await?).await.map_err(errors::tenant)?;
+    tenant.store().read_barrier().await.map_err(errors::store)?;
+    Ok(json!({ "enabled": tenant.store().auth_enabled() }))
 }
 
 /// Gives a tenant's root the password in the body.

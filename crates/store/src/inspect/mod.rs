@@ -89,7 +89,7 @@ pub(crate) struct StoppedMember {
     pub disk: Arc<dyn Disk>,
     pub paths: Paths,
     /// The group in the log to which the state belongs.
-    group: GroupId,
+    pub group: GroupId,
     /// Prevents a member from starting here. None if no member ever did.
     _lock: Option<DirectoryLock>,
 }

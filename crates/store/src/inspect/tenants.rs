@@ -11,7 +11,7 @@ use kontiki_log::{What, inspect};
 use kontiki_raft::GroupId;
 
 use super::{InspectError, StoppedMember};
-use crate::catalog::{Catalog, DIRECTORY, Key, STARTED};
+use crate::catalog::{Catalog, DIRECTORY, Key, Record, STARTED, State};
 use crate::data_dir::Paths;
 use crate::entry::Proposal;
 use crate::error::StartError;
@@ -102,8 +102,21 @@ impl StoppedMember {
     }
 
     /// The tenant with this name, or with this ID in hexadecimal.
-    pub(super) fn find_tenant(&self, name: &str) -> Result<StoppedMember, InspectError> {
-        let id = self.catalog().names.get(name).copied().or_else(|| u64::from_str_radix(name, 16).ok());
+    pub(crate) fn find_tenant(&self, name: &str) -> Result<StoppedMember, InspectError> {
+        let catalog = self.catalog();
+        let is_named = |record: &&Record| record.name == name && record.state == State::Serving;
+        let named: Vec<&Record> = catalog.records.values().map(|(record, _)| &**record).filter(is_named).collect();
+        let id = match named[..] {
+            [] => u64::from_str_radix(name, 16).ok(),
+            [only] => Some(only.id),
+            // The log has changes of which some have failed, and this member cannot tell which.
+            [one, other, ..] => {
+                return Err(InspectError::Identity(StartError::Configuration(format!(
+                    "the name {name:?} may belong to the tenant {:x} or {:x}: specify its ID",
+                    one.id, other.id
+                ))));
+            }
+        };
         let found =
             id.map(|id| self.tenant(id)).filter(|tenant| self.disk.exists(&tenant.paths.state).unwrap_or(false));
         found.ok_or_else(|| {

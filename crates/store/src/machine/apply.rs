@@ -34,7 +34,8 @@ pub(crate) struct Finished {
 impl Job {
     /// Executes the entries. Nobody sees their effects before [`StoreMachine::finish_job`].
     pub fn run(mut self) -> Finished {
-        let executor = Executor { member_id: self.member_id, fence: self.fence, link: &self.link, clock: &*self.clock };
+        let executor =
+            Executor { member_id: self.member_id, fence: self.fence, link: Some(&self.link), clock: &*self.clock };
         let batch = executor.execute(&mut self.kv, self.entries);
         Finished { kv: self.kv, batch }
     }
@@ -54,7 +55,7 @@ impl StoreMachine {
         let executor = Executor {
             member_id: self.options.member_id,
             fence: self.fence,
-            link: &self.link,
+            link: Some(&self.link),
             clock: &*self.options.clock,
         };
         let batch = executor.execute(&mut self.kv, entries)?;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use kontiki_engine::{Committed, MachineError};
 use kontiki_kv::{Command, Kv, KvError, MemberCommand, Outcome};
 use kontiki_raft::{Configuration, NodeId};
-use kontiki_world::Clock;
+use kontiki_world::{Clock, RealClock};
 
 use super::standby::ExecutedForStandby;
 use super::{failure, kv_failure};
@@ -51,7 +51,8 @@ pub(super) struct Executor<'a> {
     pub member_id: u64,
     /// The highest fence before the entries.
     pub fence: u64,
-    pub link: &'a Link,
+    /// `None` outside of a running member.
+    pub link: Option<&'a Link>,
     pub clock: &'a dyn Clock,
 }
 
@@ -60,10 +61,12 @@ impl Executor<'_> {
     pub fn execute(&self, kv: &mut Kv, entries: Vec<Committed>) -> Result<Batch, MachineError> {
         let mut done = Batch { executed: Vec::with_capacity(entries.len()), fence: self.fence, ..Batch::default() };
         let mut batch = kv.batch();
-        batch.show_previous(self.link.hub.shows_previous());
-        batch.limit_events(self.link.hub.events_needed());
-        // Watches read such a revision from the history anyway, so they need none of its events.
-        batch.use_range_tombstones(self.link.hub.events_needed());
+        if let Some(Link { hub, .. }) = self.link {
+            batch.show_previous(hub.shows_previous());
+            batch.limit_events(hub.events_needed());
+            // Watches read such a revision from the history anyway, so they need none of its events.
+            batch.use_range_tombstones(hub.events_needed());
+        }
         let mut since = self.clock.now();
         for Committed { index, term, command, configuration } in entries {
             let Some(command) = command else {
@@ -129,7 +132,9 @@ impl Executor<'_> {
             };
             let unlisted_events = batch.take_unlisted_events();
             let now = self.clock.now();
-            self.link.slow.applied(now.saturating_sub(since), &command, &outcome);
+            if let Some(link) = self.link {
+                link.slow.applied(now.saturating_sub(since), &command, &outcome);
+            }
             since = now;
             done.executed.push(Executed { member, token, term: term.0, command, outcome, unlisted_events });
             if CorruptionCheck::marks_behind(index.0) {
@@ -158,6 +163,15 @@ impl Executor<'_> {
         done.for_standby.push(ExecutedForStandby { position: done.executed.len(), token, outcome });
         Ok(())
     }
+}
+
+/// Applies entries to the copy of a checkpoint, as a member would.
+pub(crate) fn execute_offline(kv: &mut Kv, entries: Vec<Committed>) -> Result<(), MachineError> {
+    let metadata = kv.opaque();
+    let (earlier, _) = timelines::split_checkpoint(&metadata).ok_or_else(|| failure("the checkpoint is malformed"))?;
+    let (_, fence) = fence::split_checkpoint(earlier);
+    let executor = Executor { member_id: 0, fence, link: None, clock: &RealClock::default() };
+    executor.execute(kv, entries)?.failed.map_or(Ok(()), Err)
 }
 
 /// The command that updates the state's table of members after a change of the configuration.

@@ -128,6 +128,14 @@ pub enum RecoveryError {
         /// The entry.
         index: u64,
     },
+    /// A tenant cannot be read from a stopped member.
+    #[error("cannot extract tenant {tenant:?}: {problem}")]
+    NotExtracted {
+        /// Its name or ID.
+        tenant: String,
+        /// The reason.
+        problem: String,
+    },
     /// An entry of the tenant directory is unknown to this version.
     #[error("cannot decode entry {0} of the tenant directory: use the newest version of Kontiki that the cluster ran")]
     UnknownEntry(u64),

@@ -13,10 +13,12 @@
 //! | `sources` | reads the survivors' logs and state files |
 //! | `merge` | chooses the log entries that follow a checkpoint |
 //! | `output` | writes the new state files and logs |
+//! | `extract` | makes a snapshot of a single tenant with the same parts |
 //!
 //! This module is internal to the program `kontiki`: its items can change in any version.
 
 mod error;
+mod extract;
 mod lineage;
 mod member;
 mod merge;
@@ -26,6 +28,7 @@ mod sources;
 mod tenants;
 
 pub use error::RecoveryError;
+pub use extract::extract_tenant;
 pub use member::{RecoveryOptions, SurvivorPaths, recover};
 pub use output::Output;
 pub use report::{Group, GroupReport, Outcome, Report};

@@ -204,9 +204,19 @@ impl SnapshotFile {
     /// Whether this is a snapshot of the default tenant of a cluster with other tenants. This reads all pieces.
     #[doc(hidden)]
     pub fn omits_tenants(&self) -> Result<bool, SnapshotError> {
+        Ok(crate::bootstrap::has_tenants(self.tally()?.opaque()))
+    }
+
+    /// Whether authentication is on. This reads all pieces.
+    #[doc(hidden)]
+    pub fn has_authentication(&self) -> Result<bool, SnapshotError> {
+        Ok(self.tally()?.has_authentication())
+    }
+
+    fn tally(&self) -> Result<SnapshotTally, SnapshotError> {
         let mut tally = SnapshotTally::default();
         self.pieces(&mut |at, piece| tally.take(&piece).map_err(|error| self.damaged(at, error)))?;
-        Ok(crate::bootstrap::has_tenants(tally.opaque()))
+        Ok(tally)
     }
 
     pub(super) fn damaged(&self, offset: u64, what: impl std::fmt::Display) -> SnapshotError {

@@ -24,6 +24,7 @@ pub use error::SnapshotError;
 pub use file::{SnapshotFile, SnapshotSummary};
 pub use header::{SnapshotHeader, SnapshotOrigin};
 pub use offline::offline_snapshot;
+pub(crate) use replay::save;
 pub use replay::{RecordedChange, RecordedRevision};
 pub use replayed::replay_snapshot;
 pub(crate) use restore::unpack;

@@ -184,7 +184,7 @@ fn apply(kv: &mut Kv, command: &Command) -> Result<Outcome, KvError> {
     batch.apply(index + 1, term, command)
 }
 
-fn save(kv: &mut Kv) -> Result<(), KvError> {
+pub(crate) fn save(kv: &mut Kv) -> Result<(), KvError> {
     if let Some(checkpoint) = kv.begin_checkpoint(kv.opaque()) {
         let done = checkpoint.run()?;
         drop(kv.finish_checkpoint(done));

@@ -109,6 +109,12 @@ impl SnapshotStream {
         crate::bootstrap::has_tenants(self.source.opaque())
     }
 
+    /// Whether authentication is on.
+    #[doc(hidden)]
+    pub fn has_authentication(&self) -> Result<bool, StoreError> {
+        Ok(self.source.has_authentication()?)
+    }
+
     /// The estimated length of the file.
     #[must_use]
     pub fn estimated_bytes(&self) -> u64 {

@@ -40,7 +40,12 @@ pub use tokens::Token;
 pub(crate) use tokens::Tokens;
 
 /// The row of the table `auth` with the switch and the revision.
-const STATE_ROW: &[u8] = b"state";
+pub(crate) const STATE_ROW: &[u8] = b"state";
+
+/// Whether authentication is on, according to the value of that row.
+pub(crate) fn is_enabled_in(row: &Bytes) -> Result<bool, KvError> {
+    Ok(codec::decode_state(row)?.0)
+}
 
 /// The tables in memory. Compared with keys there are few users and roles, and every request needs them.
 #[derive(Clone, Debug)]
