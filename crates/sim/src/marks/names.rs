@@ -186,6 +186,8 @@ pub const ALL: &[(&str, &str)] = &[
     ("restores: refused", "a restore of the etcd store failed with a reason"),
     ("restores: cluster forced", "one member continued alone"),
     ("restores: disks rolled back", "all members of the etcd store started on older copies of their disks"),
+    ("restores: cluster cloned", "a copy of the etcd store wrote backups, and then the original continued"),
+    ("restores: lost members returned", "the members that a forced recovery had left behind wrote backups"),
     ("restores: cluster replaced", "a new cluster started from restored volumes"),
     ("standby: keys compared", "a member of a standby had the keys that its source had at the same revision"),
     ("standby: resynchronized", "a standby copied another snapshot because its source had compacted past it"),

@@ -2,13 +2,13 @@
 //!
 //! The members run the production code for scheduled backups, the change log and retention, against an
 //! object store with faults. Meanwhile clients write, delete ranges, compact, exceed the quota, and use
-//! leases and users. An operator replaces members, forces a new cluster, rolls back all disks, and runs the production code for
-//! restores, both as a drill and to replace the cluster. The properties:
+//! leases and users. An operator replaces members, forces a new cluster, and runs the production code for restores, both as
+//! a drill and to replace the cluster. Disks are rolled back or cloned, and lost members return. The properties:
 //!
 //! - A restore yields a state that the cluster had at the reported time, or it fails.
 //! - A forced recovery keeps everything that its survivor had.
 //! - What is acknowledged after a restore or a recovery is not lost by a later one.
-//! - A cluster that was rolled back leaves the backups of its forgotten past alone, and no other cluster begins a branch.
+//! - A copy of the cluster leaves the later backups of its original alone, and only copies begin branches.
 //! - When the faults have ended, the backups catch up by themselves.
 
 mod clients;

@@ -1,11 +1,12 @@
 //! The operator, who performs the runbooks at random moments and checks their results.
 
-mod rollback;
+mod copies;
 
 use std::collections::BTreeSet;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use kontiki_etcd_recovery::names::{BackupName, RepositoryName};
+use kontiki_etcd_recovery::names::{BackupName, Branch, RepositoryName};
 use kontiki_etcd_recovery::plan::Target as Moment;
 use kontiki_raft::NodeId;
 use kontiki_store::Store;
@@ -41,9 +42,9 @@ pub struct Operator<'c> {
     marks: SharedMarks,
     truth: SharedTruth,
     random: Random,
-    /// The lineages whose disks were rolled back.
-    rolled_back: BTreeSet<u64>,
-    /// The last backup of each branch that a rollback has left behind.
+    /// The lineages that have run on copied disks.
+    copied: BTreeSet<u64>,
+    /// The last backup of each branch that the running copy does not descend from.
     abandoned: Vec<(RepositoryName, BackupName)>,
 }
 
@@ -55,7 +56,7 @@ impl<'c> Operator<'c> {
         random: Random,
     ) -> Operator<'c> {
         let truth = cluster.subject().truth.clone();
-        Operator { cluster, backups, marks, truth, random, rolled_back: BTreeSet::new(), abandoned: Vec::new() }
+        Operator { cluster, backups, marks, truth, random, copied: BTreeSet::new(), abandoned: Vec::new() }
     }
 
     pub fn work(&mut self) -> Result<(), Violation> {
@@ -67,7 +68,8 @@ impl<'c> Operator<'c> {
                 0 => self.replace_member()?,
                 1 => self.force_new_cluster()?,
                 2 => self.replace_cluster()?,
-                3 | 4 => self.roll_back_disks()?,
+                3 => self.roll_back_disks()?,
+                4 => self.clone_cluster()?,
                 _ => drop(self.restore(Choice::Any, 1)?),
             }
         }
@@ -143,6 +145,7 @@ impl<'c> Operator<'c> {
             return Ok(());
         };
         let others: Vec<NodeId> = self.members().into_iter().filter(|id| *id != survivor).collect();
+        let left_behind = self.copy_disks(&others);
         self.lose(&others)?;
         let had = self.cluster.subject().serving(survivor).map(|store| self.state_of(&store)).transpose()?;
         let ended_before = self.cluster.lives(survivor);
@@ -163,7 +166,11 @@ impl<'c> Operator<'c> {
         }
         self.truth.lock().begin_era(&state);
         self.marks.lock().reach("restores: cluster forced");
-        Ok(())
+        drop(store);
+        match left_behind.filter(|_| self.random.one_in(2)) {
+            Some(lost) => self.return_lost_members(lost),
+            None => Ok(()),
+        }
     }
 
     /// All members are lost, and a new cluster is restored from the backups.
@@ -221,11 +228,11 @@ impl<'c> Operator<'c> {
         Ok(Ok(restored))
     }
 
-    /// The store of the leader, and the ID of its history.
-    fn leader(&mut self) -> Result<(u64, Store), Violation> {
+    /// The store of the leader, and the branch to which it writes backups.
+    fn leader(&mut self) -> Result<(Branch, Store), Violation> {
         self.until("the cluster has a leader", |this| {
             let (_, store) = this.serving().into_iter().find(|(_, store)| store.leadership().borrow().is_leader)?;
-            Some((store.history()?.get(), store))
+            Some((Branch { lineage: store.history()?.get(), number: store.backups().branch.load(Relaxed) }, store))
         })
     }
 
@@ -234,7 +241,7 @@ impl<'c> Operator<'c> {
         let deadline = self.cluster.now() + RECOVERY;
         let mut has_seen_changes = false;
         while self.cluster.now() < deadline {
-            let (lineage, leader) = self.leader()?;
+            let (branch, leader) = self.leader()?;
             let revision = leader.reader().revision();
             self.cluster.run_for(RECORDING)?;
             let time = true_time_of_day_ms(self.cluster.now());
@@ -243,7 +250,7 @@ impl<'c> Operator<'c> {
             let wait = Dice(&mut self.random).millis(500, 8_000);
             self.cluster.run_for(wait)?;
             has_seen_changes |= leader.reader().revision() > revision;
-            let Ok(restored) = self.restore(Choice::Exactly(lineage, moment), 1)? else { continue };
+            let Ok(restored) = self.restore(Choice::Exactly(branch, moment), 1)? else { continue };
             let reached = restored.state.version.revision;
             if restored.saved_until >= time && reached < revision && leader.leadership().borrow().is_leader {
                 return Err(self.violation(NOTHING_LOST, format!("{moment} is revision {reached}, after {revision}")));
@@ -264,8 +271,8 @@ impl<'c> Operator<'c> {
         self.until("all requests have ended", |this| (this.truth.lock().working == 0).then_some(()))?;
         let deadline = self.cluster.now() + RECOVERY;
         loop {
-            let (lineage, store) = self.leader()?;
-            let restored = self.restore(Choice::LatestFrom(lineage, last_base), 1)?.map(|restored| restored.state);
+            let (branch, store) = self.leader()?;
+            let restored = self.restore(Choice::LatestFrom(branch, last_base), 1)?.map(|restored| restored.state);
             let state = self.state_of(&store)?;
             if restored.as_ref().is_ok_and(|restored| *restored == state) {
                 let lost = self.truth.lock().ledger.difference(&state.ledger).next().cloned();

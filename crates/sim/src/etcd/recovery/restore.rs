@@ -6,6 +6,7 @@ use std::sync::Arc;
 use kontiki_backups::Host;
 use kontiki_backups::destination::Destination;
 use kontiki_etcd_recovery::lineages::{Lineage, lineages};
+use kontiki_etcd_recovery::names::Branch;
 use kontiki_etcd_recovery::plan::{Chain, Target, Unreachable, plan};
 use kontiki_etcd_recovery::replay::Changes;
 use kontiki_etcd_recovery::repository::{Backup, Repository, SNAPSHOT};
@@ -21,10 +22,10 @@ use crate::swarm::Dice;
 /// What the operator asks for.
 #[derive(Clone, Copy, Debug)]
 pub enum Choice {
-    /// This moment of the history with this ID.
-    Exactly(u64, Target),
-    /// The latest state of that history, from a backup that is not later than this time.
-    LatestFrom(u64, u64),
+    /// This moment of a branch.
+    Exactly(Branch, Target),
+    /// The latest state of a branch, from a backup that is not later than this time.
+    LatestFrom(Branch, u64),
     /// Any time, any revision or the latest state, of any history.
     Any,
 }
@@ -98,15 +99,13 @@ pub fn restore(
 
 fn choose(mut found: Vec<Lineage>, choice: Choice, host: &Host, random: &mut Random) -> Option<(Lineage, Target)> {
     found.retain(|lineage| !lineage.backups.good.is_empty());
-    if let Choice::LatestFrom(id, time) = choice {
-        let (mut lineage, target) = choose(found, Choice::Exactly(id, Target::Latest), host, random)?;
+    if let Choice::LatestFrom(branch, time) = choice {
+        let (mut lineage, target) = choose(found, Choice::Exactly(branch, Target::Latest), host, random)?;
         lineage.backups.good.retain(|backup| backup.name.time <= time);
         return Some((lineage, target));
     }
-    if let Choice::Exactly(id, target) = choice {
-        let is_meant = |lineage: &Lineage| lineage.repository.name.branch.is_some_and(|branch| branch.lineage == id);
-        let branch = |lineage: &Lineage| lineage.repository.name.branch.map(|branch| branch.number);
-        return Some((found.into_iter().filter(is_meant).max_by_key(branch)?, target));
+    if let Choice::Exactly(branch, target) = choice {
+        return Some((found.into_iter().find(|lineage| lineage.repository.name.branch == Some(branch))?, target));
     }
     let index = Dice(random).pick(&Vec::from_iter(0..found.len()))?;
     let lineage = found.swap_remove(index);
