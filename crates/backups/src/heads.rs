@@ -80,6 +80,11 @@ impl<'d> Heads<'d> {
         Ok(is_own.then_some(listed))
     }
 
+    /// Whether the directory has any heads.
+    pub fn exist(&self) -> Result<bool, DestinationError> {
+        Ok(!self.list()?.heads.is_empty())
+    }
+
     /// The member or store that has written here last, unless the newest heads are from commands.
     pub fn last_writer(&self) -> Result<Option<NonZeroU64>, DestinationError> {
         let signed = self.list()?.heads.into_iter().filter(|head| head.writer.is_some());

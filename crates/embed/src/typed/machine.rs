@@ -215,8 +215,8 @@ impl Context {
         Context { index, moment: Moment { time, token: index.0 } }
     }
 
-    /// The command's position in the group's log. Indexes increase, but have gaps. A forced recovery reuses the indexes
-    /// of the commands that it loses, so use [`Context::fencing_token`] for fencing.
+    /// The command's position in the group's log. Indexes increase, but have gaps. Use
+    /// [`Context::fencing_token`] for fencing.
     #[must_use]
     pub fn index(&self) -> Index {
         self.index

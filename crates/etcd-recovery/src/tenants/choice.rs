@@ -100,6 +100,9 @@ struct Directory {
     backups: Backups,
     /// The tokens of those who write its change log.
     claims: Vec<BackupToken>,
+    /// It has only manual backups, whose heads show that they are from one history. Earlier releases could also put a
+    /// manual backup into a directory of its own without a reason.
+    is_manual_branch: bool,
 }
 
 impl Directory {
@@ -107,7 +110,7 @@ impl Directory {
         self.repository.name.cluster
     }
 
-    /// Without scheduled backups, it was begun by `backup now` and belongs to no particular copy of the cluster.
+    /// Without scheduled backups, it was begun by `backup now`, and no token says which copy of the cluster that was.
     fn is_scheduled(&self) -> bool {
         self.backups.good.iter().any(|backup| backup.name.timeline.is_some())
     }
@@ -126,11 +129,10 @@ impl TenantBackups {
         let mut directories = Vec::new();
         for name in Repository::all(&destination)? {
             let repository = Repository::open(&destination, name)?;
-            directories.push(Directory {
-                backups: repository.backups()?,
-                claims: Claim::tokens(&repository)?,
-                repository,
-            });
+            let backups = repository.backups()?;
+            let is_manual = !backups.good.is_empty() && backups.good.iter().all(|it| it.name.timeline.is_none());
+            let is_manual_branch = is_manual && repository.heads().exist()?;
+            directories.push(Directory { backups, claims: Claim::tokens(&repository)?, is_manual_branch, repository });
         }
         Ok(TenantBackups { destination, directories })
     }
@@ -246,7 +248,9 @@ impl TenantBackups {
         if tenant != owner.id {
             return Ok(if self.has_branches(tenant) { Origin::Diverged } else { Origin::Predecessor });
         }
-        let is_foreign = if writes_to(owner, &directory.repository) {
+        let is_foreign = if directory.is_manual_branch {
+            self.has_branches(tenant)
+        } else if writes_to(owner, &directory.repository) {
             let token = save::token(&directory.repository, &backup.name)?;
             token.zip(owner.tokens.as_ref()).is_some_and(|(token, tokens)| tokens.is_foreign(token))
         } else {
@@ -255,9 +259,10 @@ impl TenantBackups {
         Ok(if is_foreign && !planted(bug::RESTORE_TAKES_BACKUP_OF_COPY) { Origin::Diverged } else { Origin::Current })
     }
 
-    /// Whether several copies of a cluster have scheduled backups of this tenant.
+    /// Whether several copies of a cluster have backups of this tenant.
     fn has_branches(&self, tenant: u64) -> bool {
-        self.directories.iter().filter(|directory| directory.tenant() == tenant && directory.is_scheduled()).count() > 1
+        let is_branch = |it: &&Directory| it.tenant() == tenant && (it.is_scheduled() || it.is_manual_branch);
+        self.directories.iter().filter(is_branch).count() > 1
     }
 
     /// The position of the candidate that the operator means by naming none. `None` if that is not certain.

@@ -62,6 +62,24 @@ fn a_manual_backup_counts_in_any_directory_of_the_tenant() {
 }
 
 #[test]
+fn a_manual_backup_from_another_history_is_never_taken_unasked() {
+    let shop = Shop::new();
+    let add_manual = |branch, number| {
+        shop.add(branch, number, None);
+        let name = RepositoryName { cluster: TENANT, branch: Some(Branch { lineage: TENANT, number: branch }) };
+        let head = format!("tenants/shop/{name}/heads/000000000001-0-{branch:016x}-{branch:016x}-5");
+        shop.0.write(&head, b"\n").unwrap();
+    };
+    add_manual(1, 1);
+    assert_eq!(shop.choose(Some(&owner(1, 0)), None), Ok(1));
+    add_manual(2, 3);
+    assert_eq!(shop.choose(Some(&owner(1, 0)), None), Err(vec![(1, Origin::Diverged), (3, Origin::Diverged)]));
+    shop.add(1, 2, Some(OWN_NONCE));
+    assert_eq!(shop.choose(Some(&owner(1, 2)), None), Ok(2));
+    assert!(shop.choose(None, None).is_err());
+}
+
+#[test]
 fn the_backups_of_a_copy_in_the_tenants_directory_are_offered_but_not_taken() {
     let shop = Shop::new();
     shop.add(1, 1, Some(OWN_NONCE));
