@@ -17,6 +17,7 @@ use kontiki_engine::{
     NewGroup, NotCreated, NotTaken, Progress, ReceiveJob, ScrubStateJob, ScrubbedState, SnapshotSource,
     StateMachine as EngineMachine,
 };
+use kontiki_history::Place;
 use kontiki_raft::{Configuration, Exclusion, GroupId, Index, Leadership, LogPosition, NodeId, ReadId, SnapshotMeta};
 use kontiki_sync::Mutex;
 
@@ -27,11 +28,12 @@ use crate::adapter::opening::{Found, Origin};
 use crate::adapter::reading::{Parts, Saved, check_part};
 use crate::adapter::receiving::Receiving;
 use crate::adapter::running::{observe_time, submit};
+use crate::ancestry;
 use crate::batch::{BatchMachine, Failure};
 use crate::call_error::{CallError, Cause};
 use crate::conflict::Conflict;
 use crate::digests::{Comparison, Divergence};
-use crate::entry::{self, Request};
+use crate::entry::{self, Proposer, Request};
 use crate::error::StartError;
 use crate::reads::Reads;
 use crate::remote::{Answer, Question};
@@ -65,6 +67,8 @@ pub struct Adapter<M> {
     saved: Saved,
     /// Bytes of the commands since the last checkpoint began.
     unsaved: u64,
+    /// The last command that was handed out.
+    place: Option<Place>,
     /// `None` in an idle group.
     work: Option<Box<Work<M>>>,
 }
@@ -80,6 +84,8 @@ struct Work<M> {
     writing: Option<Arc<save::Request>>,
     /// Tokens of the callers that wait for it.
     checkpoint_callers: Vec<u64>,
+    /// The last command that is known to be committed, when a leader's snapshot is about to arrive.
+    expected: Option<Place>,
     receiving: Option<Arc<Receiving<M>>>,
     /// The checkpoint of a durable state machine has a whole state, which the next one should free.
     has_imported: bool,
@@ -103,6 +109,7 @@ impl<M> Default for Work<M> {
             capture: None,
             writing: None,
             checkpoint_callers: Vec::new(),
+            expected: None,
             receiving: None,
             has_imported: false,
             handed: None,
@@ -124,6 +131,7 @@ impl<M> Work<M> {
         !self.lost
             && !self.wants_checkpoint()
             && self.writing.is_none()
+            && self.expected.is_none()
             && self.receiving.is_none()
             && self.handed.is_none()
             && self.batches.is_empty()
@@ -139,6 +147,7 @@ impl<M: BatchMachine> Adapter<M> {
         let Found { state, saved, origin } = found;
         let SnapshotMeta { position, configuration } = &saved.meta;
         let members = if configuration.voters.is_empty() { founders } else { Arc::clone(configuration) };
+        let place = state.place();
         let replica = Arc::new(Replica::new(group, members, TaskQueue::Idle(state), position.index));
         common.replicas.insert(Arc::clone(&replica));
         if let Some(divergence) = common.divergences.of(group) {
@@ -146,7 +155,7 @@ impl<M: BatchMachine> Adapter<M> {
         }
         let (lost, has_imported) = (origin == Origin::Lost, common.is_durable() && origin == Origin::Checkpoint);
         let work = (lost || has_imported).then(|| Box::new(Work { lost, has_imported, ..Work::default() }));
-        Adapter { saved, work, ..Adapter::new(Arc::clone(common), replica) }
+        Adapter { saved, place, work, ..Adapter::new(Arc::clone(common), replica) }
     }
 
     /// The adapter of a group whose state could not be opened. It is added to the node's groups as a failed replica.
@@ -167,7 +176,7 @@ impl<M: BatchMachine> Adapter<M> {
 
     /// An adapter without a checkpoint.
     fn new(common: Arc<Common<M>>, replica: Arc<Replica<M>>) -> Adapter<M> {
-        Adapter { common, replica, saved: Saved::default(), unsaved: 0, work: None }
+        Adapter { common, replica, saved: Saved::default(), unsaved: 0, place: None, work: None }
     }
 
     pub fn replica(&self) -> &Arc<Replica<M>> {
@@ -266,23 +275,22 @@ impl<M: BatchMachine> EngineMachine for Adapter<M> {
         if let Some(last) = entries.last().filter(|_| self.common.is_durable()) {
             self.work().handed = Some(LogPosition { term: last.term, index: last.index });
         }
-        let mut place = 0;
-        while let Some(Committed { index, command, configuration, .. }) = entries.get(place) {
+        let mut next = 0;
+        while let Some(Committed { index, command, configuration, .. }) = entries.get(next) {
             if let Some(members) = configuration {
                 if !self.common.replicas.are_several() {
                     tracing::info!(voters = ?members.voters, learners = ?members.learners, "group membership");
                 }
                 self.set_configuration(*index, Arc::clone(members));
             }
-            place += 1;
-            if let Some(command) = command
-                && let Some((proposer, Request::Split(child, argument))) = entry::decode(command)
-            {
+            next += 1;
+            let Some(command) = command else { continue };
+            let decoded = entry::decode(command);
+            self.place = ancestry::place_after(self.place, *index, decoded.map(|(_, request)| request));
+            if let Some((proposer, Request::Split(child, argument))) = decoded {
                 let (index, argument) = (*index, command.slice_ref(argument));
                 self.unsaved += command.len() as u64 + COMMAND_OVERHEAD;
-                self.hand_out(
-                    entries.drain(..std::mem::take(&mut place)).filter(|entry| entry.index < index).collect(),
-                );
+                self.hand_out(entries.drain(..std::mem::take(&mut next)).filter(|entry| entry.index < index).collect());
                 self.split(index, proposer, child, argument);
             }
         }
@@ -352,6 +360,7 @@ impl<M: BatchMachine> EngineMachine for Adapter<M> {
             common.new_state(replica.id)
         });
         (self.saved, self.unsaved, self.work().lost) = (Saved::default(), 0, true);
+        self.place = None;
         (self.work().receiving, self.work().scrub, self.work().has_imported) = (None, None, false);
         Ok(())
     }
@@ -387,8 +396,25 @@ impl<M: BatchMachine> EngineMachine for Adapter<M> {
         self.replica.set_loss(Some(reason.to_string()));
     }
 
+    fn begin_timeline(&mut self) -> Option<Bytes> {
+        let is_understood = self.common.versions.levels.is_committed(ancestry::LEVEL);
+        is_understood.then(|| entry::encode(Proposer::NOBODY, Request::BeginTimeline(self.common.entropy.draw())))
+    }
+
+    fn expect_in_snapshot(&mut self, unapplied: &mut dyn Iterator<Item = (Index, Bytes)>) {
+        self.work().expected = unapplied.fold(self.place, |place, (index, command)| {
+            ancestry::place_after(place, index, entry::decode(&command).map(|(_, request)| request))
+        });
+    }
+
+    fn snapshot_fork(&mut self) -> Option<Index> {
+        self.work.as_ref()?.receiving.as_ref()?.take_fork()
+    }
+
     fn receive_begin(&mut self, meta: &SnapshotMeta) -> Result<bool, MachineError> {
-        self.work().receiving = Some(Arc::new(Receiving::new(meta.clone())));
+        // A snapshot for the repair of a corrupt log is not announced.
+        let expected = self.work().expected.take().or(self.place).filter(|place| place.index <= meta.position.index.0);
+        self.work().receiving = Some(Arc::new(Receiving::new(meta.clone(), expected)));
         Ok(true)
     }
 

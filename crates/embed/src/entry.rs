@@ -25,6 +25,7 @@ const TIMED: u64 = 6;
 const TIMED_IN_TERM: u64 = 7;
 const TIMED_ONCE: u64 = 8;
 const TICK: u64 = 9;
+const BEGIN_TIMELINE: u64 = 10;
 const KIND_BITS: u32 = 16;
 /// Where the time is in a payload: after the tag, four numbers and the kind.
 const TIME_BYTES: std::ops::Range<usize> = 35..41;
@@ -38,6 +39,11 @@ pub const COMMAND_BYTES_MAX: usize = FRAME_BYTES_MAX / 4;
 pub struct Proposer {
     pub member: NodeId,
     pub token: u64,
+}
+
+impl Proposer {
+    /// For an entry for which nobody waits.
+    pub const NOBODY: Proposer = Proposer { member: NodeId(0), token: 0 };
 }
 
 /// What an entry asks for.
@@ -68,6 +74,8 @@ pub enum Request<'a> {
     },
     /// Only advances the group's time.
     Tick(Timestamp),
+    /// Precedes a leader's first command, and has a random ID for the group's [history](crate::ancestry).
+    BeginTimeline(u64),
 }
 
 /// When a command may be executed.
@@ -94,7 +102,8 @@ impl<'a> Request<'a> {
             | Request::OpenSessionWithin(_)
             | Request::CloseSession(_)
             | Request::Resolve { .. }
-            | Request::Tick(_) => &[],
+            | Request::Tick(_)
+            | Request::BeginTimeline(_) => &[],
         }
     }
 
@@ -130,6 +139,7 @@ pub fn encode(proposer: Proposer, request: Request<'_>) -> Bytes {
             (LATER_COMMAND, &[0, member, token, SESSION, time | TIMED_ONCE, session, serial])
         }
         Request::Tick(_) => (LATER_COMMAND, &[0, member, token, SESSION, time | TICK]),
+        Request::BeginTimeline(timeline) => (LATER_COMMAND, &[0, member, token, SESSION, BEGIN_TIMELINE, timeline]),
     };
     let mut entry = BytesMut::with_capacity(1 + size_of_val(numbers) + request.bytes().len());
     entry.put_u8(tag);
@@ -170,6 +180,7 @@ pub fn decode(entry: &[u8]) -> Option<(Proposer, Request<'_>)> {
             ONCE => Request::ApplyOnce { session: next()?, serial: next()?, command: rest },
             OPEN_WITHIN => Request::OpenSessionWithin(next()?),
             RESOLVE => Request::Resolve { session: next()?, serial: next()? },
+            BEGIN_TIMELINE => Request::BeginTimeline(next()?),
             kind_and_time => decode_timed(kind_and_time, rest)?,
         },
         group => Request::Split(GroupId(group), rest),
@@ -219,6 +230,7 @@ mod tests {
             Request::OpenSessionWithin(9),
             Request::Resolve { session: 4, serial: 5 },
             Request::Tick(Timestamp::from_millis(7)),
+            Request::BeginTimeline(6),
         ]) {
             let entry = encode(proposer, request);
             assert_eq!((entry[0] == COMMAND, decode(&entry[1..])), (old.contains(&request), Some((proposer, request))));

@@ -4,8 +4,10 @@ use std::io::Read;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kontiki_history::{History, Place};
 use kontiki_raft::{Configuration, GroupId, Incarnation, Index, LogPosition, NodeId, SnapshotMeta, Term};
 
+use crate::ancestry::Ancestry;
 use crate::batch::Record;
 use crate::checked::{Reader, image};
 use crate::entry::{self, Condition, Proposer, Request};
@@ -47,8 +49,8 @@ pub fn reencode_bundle(file: Bytes) -> Bytes {
 /// Decodes the values that a durable state machine has stored, in the order of their keys, and encodes the first one again.
 pub fn reencode_mark(values: &[&[u8]]) -> Option<Vec<u8>> {
     let records = (0..).zip(values).map(|(key, value)| Record { key, value: value.to_vec() }).collect();
-    let Recorded { mark, mut sessions, mut timeline } = Mark::read(records).ok()??;
-    Some(mark.records(&mut sessions, timeline.as_mut()).swap_remove(0).value)
+    let Recorded { mark, mut sessions, mut timeline, mut ancestry } = Mark::read(records).ok()??;
+    Some(mark.records(&mut sessions, timeline.as_mut(), &mut ancestry).swap_remove(0).value)
 }
 
 /// Decodes a log entry without the engine's tag, and encodes it again.
@@ -84,7 +86,9 @@ pub fn samples() -> Samples {
     let mut timeline = Timeline::default();
     timeline.note(Index(4), Effect::SKIPPED);
 
-    let head = |content, children| Head { meta: meta.clone(), children, content }.encode(group).to_vec();
+    let head = |content, children| Head { content, ..Head::of_state(meta.clone(), children) }.encode(group).to_vec();
+    let history = History::ending_at(Place { index: 4, timeline: 9 });
+    let with_history = Head { history, ..Head::of_state(meta.clone(), Vec::new()) }.encode(group).to_vec();
     let checkpoints = vec![
         vec![head(Content::State, Vec::new()), b"state".to_vec()],
         vec![head(Content::SessionsAndState, vec![GroupId(8)]), sessions.encode(), b"state".to_vec()],
@@ -94,12 +98,14 @@ pub fn samples() -> Samples {
             preamble::encode(Some(&timeline), &sessions),
             b"state".to_vec(),
         ],
+        vec![with_history, b"state".to_vec()],
     ];
     let file = image(&[&checkpoints[0][0], &checkpoints[0][1]]);
     let bundle = bundle::encode(&[(group, file.clone()), (GroupId(8), file)].into());
 
     let owner = Owner { group, member: NodeId(1), incarnation: Incarnation(5) };
-    let records = Mark { owner, meta }.records(&mut sessions, None).into_iter().map(|record| record.value).collect();
+    let records = Mark { owner, meta }.records(&mut sessions, None, &mut Ancestry::default());
+    let records = records.into_iter().map(|record| record.value).collect();
 
     let proposer = Proposer { member: NodeId(1), token: 6 };
     let requests = [
@@ -110,6 +116,7 @@ pub fn samples() -> Samples {
         Request::Resolve { session, serial: 1 },
         Request::Tick(Timestamp::from_millis(7)),
         Request::Timed { time: Timestamp::from_millis(7), condition: Condition::InTerm(Term(2)), command: b"command" },
+        Request::BeginTimeline(9),
         Request::CloseSession(session),
         Request::ApplyOnce { session, serial: 1, command: b"command" },
     ];

@@ -265,7 +265,7 @@ fn write_checkpoint<M>(
         std::io::copy(&mut reader, out)?;
         Ok(())
     });
-    let head = Head { meta, children: Vec::new(), content: head.content };
+    let head = Head { content: head.content, ..Head::of_state(meta, Vec::new()) };
     let request = states.request(group, Some((head, common.machines.stopping.snapshot(copy))));
     match states.complete(group, &request).map_err(storage)? {
         Some(_) => Ok(()),

@@ -19,6 +19,7 @@
 
 mod adapter;
 mod addresses;
+mod ancestry;
 mod batch;
 mod builder;
 mod call_error;

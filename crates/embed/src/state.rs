@@ -6,8 +6,10 @@ pub mod preamble;
 use std::io::Read;
 
 use bytes::Bytes;
+use kontiki_history::{History, Place};
 use kontiki_raft::{GroupId, Index, SnapshotMeta};
 
+use crate::ancestry::Ancestry;
 use crate::batch::{BatchMachine, Failure};
 use crate::call_error::CallError;
 use crate::machine::Snapshot;
@@ -43,6 +45,7 @@ struct Books {
     timeline: Option<Timeline>,
     /// The deadline that the state machine reported after its last batch.
     deadline: Option<Timestamp>,
+    ancestry: Ancestry,
 }
 
 /// The timeline of a state at `index`. A byte-level state machine can take over from a typed one only while the group
@@ -72,11 +75,12 @@ impl<M: BatchMachine> State<M> {
     /// A durable state machine, which has what the mark says.
     pub fn durable(
         machine: M,
-        Recorded { mark, sessions, timeline }: Recorded,
+        Recorded { mark, sessions, timeline, ancestry }: Recorded,
         is_typed: bool,
     ) -> Result<State<M>, Failure> {
         let timeline = adopt_timeline(timeline, mark.meta.position.index, is_typed)?;
-        Ok(State { machine, books: Some(Box::new(Books { sessions, timeline, mark: Some(mark), ..Books::default() })) })
+        let books = Books { sessions, timeline, ancestry, mark: Some(mark), ..Books::default() };
+        Ok(State { machine, books: Some(Box::new(books)) })
     }
 
     /// A new typed state machine in memory, whose time begins at `now`.
@@ -99,8 +103,32 @@ impl<M: BatchMachine> State<M> {
         self.books.as_ref()?.deadline
     }
 
+    /// The place of its last command in the group's history.
+    pub fn place(&self) -> Option<Place> {
+        self.books.as_ref()?.ancestry.history.place()
+    }
+
+    fn history(&self) -> History {
+        self.books.as_ref().map(|books| books.ancestry.history.clone()).unwrap_or_default()
+    }
+
+    /// Adds a command to the history.
+    fn record(&mut self, index: Index, begins: Option<u64>) {
+        if begins.is_some() || self.books.is_some() {
+            self.books.get_or_insert_default().ancestry.record(index, begins);
+        }
+    }
+
+    /// Forgets all but the newest `count` timelines of the history.
+    pub fn prune_history(&mut self, count: usize) {
+        if let Some(books) = &mut self.books {
+            books.ancestry.history.prune(count);
+        }
+    }
+
     /// Executes the split at `index`, and returns the state of the new group, whose time continues from here.
     pub fn split(&mut self, index: Index, child: GroupId, argument: &[u8]) -> Result<State<M>, String> {
+        self.record(index, None);
         let part = match self.is_durable() {
             true => Err("a durable state machine cannot be split".to_owned()),
             false => self.machine.split_state(child, argument),
@@ -165,7 +193,7 @@ impl<M: BatchMachine> State<M> {
         }
         self.store_mark(&meta)?;
         self.machine.make_durable()?;
-        Ok((Head { meta, children: self.children().to_vec(), content: Content::Nothing }, Bytes::new().into()))
+        Ok((Head { content: Content::Nothing, ..Head::of_state(meta, self.children().to_vec()) }, Bytes::new().into()))
     }
 
     fn store_mark(&mut self, meta: &SnapshotMeta) -> Result<(), Failure> {
@@ -194,10 +222,10 @@ impl<M: BatchMachine> State<M> {
     pub fn snapshot(&self, meta: SnapshotMeta) -> Result<(Head, Snapshot), Failure> {
         let books = self.books.as_ref().filter(|books| books.sessions.slots() > 0 || books.timeline.is_some());
         let preamble = books.map(|books| preamble::encode(books.timeline.as_ref(), &books.sessions));
-        self.save(Head::of_state(meta, self.children().to_vec()), preamble)
+        self.save(Head { history: self.history(), ..Head::of_state(meta, self.children().to_vec()) }, preamble)
     }
 
-    /// The same without sessions and child groups, which do not exist in a restored cluster.
+    /// The same without sessions, child groups and history, which do not exist in a restored cluster.
     pub fn export(&self, meta: SnapshotMeta) -> Result<(Head, Snapshot), Failure> {
         // The import chooses the next index. No subscription can continue from before it.
         let timeline = self.timeline().map(|timeline| Timeline::after(UNTIL_LOADED, timeline.now));
@@ -216,6 +244,9 @@ impl<M: BatchMachine> State<M> {
     /// Reads what follows a head into a new state.
     pub fn load(&mut self, head: &Head, from: &mut dyn Read) -> Result<(), Failure> {
         self.add_children(&head.children);
+        if head.history.place().is_some() {
+            self.books.get_or_insert_default().ancestry = Ancestry { history: head.history.clone(), is_stored: false };
+        }
         let mut stored = None;
         match head.content {
             Content::State => {}

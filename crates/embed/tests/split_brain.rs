@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use kontiki_embed::{Builder, Error, Network, Node, NodeId};
+use kontiki_embed::{BatchMachine, Builder, Error, Limits, Network, Node, NodeId};
 
 use crate::support::{GROUP, Sum, add, leader, quick, sum, until};
 
@@ -136,4 +136,50 @@ async fn an_initial_member_that_was_removed_before_its_first_start_learns_of_it(
     nodes[0].group(GROUP).via_leader().remove(NodeId(3)).await.unwrap();
     let late = start(member(dir.path(), &network, 3)).await;
     until("it knows", || late.group(GROUP).status().unwrap().excluded).await;
+}
+
+/// Starts a majority on older copies of its directories, which compacts its log past the third member's commands.
+async fn overtake<M: BatchMachine>(dir: &Path, open: impl AsyncFn(u64) -> Node<M>, command: impl AsyncFn(&Node<M>)) {
+    let run = async |ids: &[u64], commands: u32| {
+        let mut nodes = Vec::new();
+        for id in ids {
+            nodes.push(open(*id).await);
+        }
+        let is_upgraded = |node: &Node<M>| node.upgrade_status().feature_level > 0;
+        until("all members are upgraded", || nodes.iter().all(is_upgraded)).await;
+        for _ in 0..commands {
+            command(nodes.last().unwrap()).await;
+        }
+        for node in nodes {
+            node.shutdown().await;
+        }
+    };
+    run(&[1, 2, 3], 1).await;
+    ["1", "2"].iter().for_each(|id| crate::copy::copy_over(&dir.join(id), &dir.join(format!("old{id}"))));
+    run(&[1, 2, 3], 3).await;
+    for id in ["1", "2"] {
+        std::fs::remove_dir_all(dir.join(id)).unwrap();
+        std::fs::rename(dir.join(format!("old{id}")), dir.join(id)).unwrap();
+    }
+    run(&[1, 2], 30).await;
+}
+
+fn short_log() -> Limits {
+    Limits::default().checkpoint_bytes(1).retained_entries(1)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_snapshot_from_a_majority_on_older_copies_does_not_replace_newer_commands() {
+    let (dir, network) = (tempfile::tempdir().unwrap(), Network::new([1, 2, 3].map(NodeId)));
+    let node = |id| member(dir.path(), &network, id).limits(short_log());
+    let command = async |node: &Node<Sum>| assert!(add(&node.group(GROUP), 1).await.is_ok());
+    overtake(dir.path(), async |id| start(node(id)).await, command).await;
+
+    let nodes = [start(node(1)).await, start(node(2)).await];
+    assert_eq!(add(&nodes[0].group(GROUP), 1).await, Ok(32));
+    let newest = start(node(3)).await;
+    until("it notices", || newest.group(GROUP).conflict().unwrap().is_some_and(|conflict| conflict.isolated)).await;
+    drop(nodes);
+    newest.shutdown().await;
+    assert_eq!(sum(&start(node(3).force_new_cluster()).await.group(GROUP)).await, Ok(4));
 }

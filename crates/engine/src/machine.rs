@@ -325,6 +325,12 @@ pub trait StateMachine: Send + 'static {
         HistoryGuard::Off
     }
 
+    /// True while the replica continues without members that may still run. If those elect a leader of their own, its messages
+    /// would otherwise depose this replica, and isolate it as a fork.
+    fn ignores_non_members(&self) -> bool {
+        false
+    }
+
     /// True if the engine should propose a command again that was lost with the leader to which it was forwarded. It is never applied
     /// twice. Commands must differ in their first bytes, as for [`StateMachine::refused`].
     fn repeats_lost_commands(&self) -> bool {

@@ -73,7 +73,8 @@ impl History {
     }
 
     /// Forgets all but the newest `count` timelines.
-    fn prune(&mut self, count: usize) {
+    pub fn prune(&mut self, count: usize) {
+        assert!(count > 0, "a history keeps its place");
         let excess = self.ends.len().saturating_sub(count);
         if let Some(last) = self.ends.drain(..excess).next_back() {
             self.pruned = last.index;
@@ -117,6 +118,16 @@ impl History {
 }
 
 impl Place {
+    /// The place after a command, for a state of which only the place is kept. See [`History::record`].
+    #[must_use]
+    pub fn after(before: Option<Place>, index: u64, begins: Option<u64>) -> Option<Place> {
+        if before.is_some_and(|before| index <= before.index) {
+            return before;
+        }
+        let timeline = begins.or(before.map(|before| before.timeline))?;
+        Some(Place { index, timeline })
+    }
+
     /// The index and the timeline, in little-endian order.
     #[must_use]
     pub fn encode(&self) -> [u8; PLACE_BYTES] {

@@ -79,6 +79,7 @@ fn a_history_has_the_documented_bytes() {
     assert_eq!(History::decode(&bytes).as_ref(), Some(&history));
     assert_eq!(History::decode(&bytes[..23]), None);
     assert_eq!(History::decode(&[&bytes, &bytes[8..]].concat()), None, "the indexes must rise");
+    assert_eq!(History::decode(&two_timelines().encode()), Some(two_timelines()));
 }
 
 #[test]
@@ -86,5 +87,15 @@ fn only_the_exact_name_of_a_place_is_read() {
     assert_eq!(Place::parse("00000000000000ff-12"), Some(at(255, 12)));
     for text in ["ff-12", "00000000000000ff-012", "00000000000000ff", "00000000000000ff-12.part"] {
         assert_eq!(Place::parse(text), None, "{text}");
+    }
+}
+
+#[test]
+fn a_place_alone_advances_like_its_history() {
+    let (mut history, mut place) = (History::default(), None);
+    for (index, begins) in [(2, None), (3, Some(7)), (5, None), (5, Some(1)), (4, None), (7, Some(8)), (9, None)] {
+        history.record(index, begins);
+        place = Place::after(place, index, begins);
+        assert_eq!(place, history.place());
     }
 }

@@ -19,6 +19,7 @@ use crate::adapter::reading::Saved;
 use crate::adapter::receiving::Received;
 use crate::adapter::running::fail;
 use crate::adapter::{Adapter, stream};
+use crate::ancestry::TIMELINES_OF_SEVERAL_GROUPS;
 use crate::batch::{BatchMachine, Failure};
 use crate::call_error::CallError;
 use crate::checked::Writer;
@@ -106,6 +107,9 @@ impl<M: BatchMachine> Adapter<M> {
             self.work().capture = Some(Capture { at: meta.position, content: Arc::clone(&content) });
             self.change(move |common, replica, mut state| {
                 let unretained = Index(meta.position.index.0.saturating_sub(common.machines.limits.retained_entries));
+                if common.replicas.are_several() {
+                    state.prune_history(TIMELINES_OF_SEVERAL_GROUPS);
+                }
                 let captured = state.checkpoint(meta)?;
                 state.prune_timeline(unretained);
                 *content.lock() = Some(captured);
@@ -202,13 +206,14 @@ impl<M: BatchMachine> Adapter<M> {
         self.set_configuration(meta.position.index, Arc::clone(&saved.meta.configuration));
         self.use_checkpoint(saved);
         self.unsaved = 0;
+        self.place = received.place();
         self.work().has_imported = self.common.is_durable();
         let (born, index) = (self.born(), meta.position.index);
         self.replace(move |common, replica| {
             let state = match received {
                 Received::State(state) => state,
                 // The file stays the checkpoint until the next one, so a crash only makes this begin again.
-                Received::File(file) => common.load(group, file).map_err(unloadable)?.0,
+                Received::File(file) => common.load(group, *file).map_err(unloadable)?.0,
             };
             replica.note_applied(index, 0, Vec::new());
             let children = missing_children(common, group, state.children())?;

@@ -1,12 +1,16 @@
 //! A snapshot that arrives from another member. It is written, checked and read on another thread, so the engine only
 //! has to give the file its name. A durable state machine reads it only after that, because the old state must go first.
+//!
+//! A snapshot that does not descend from what this replica has committed is refused. Its sender was elected by older copies of
+//! the other members, and this replica may have the only copy of acknowledged commands.
 
 use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use kontiki_engine::MachineError;
-use kontiki_raft::{GroupId, SnapshotMeta};
+use kontiki_history::{Place, Relation};
+use kontiki_raft::{GroupId, Index, SnapshotMeta};
 use kontiki_sync::Mutex;
 use kontiki_world::{File, OpenMode, is_full};
 
@@ -16,12 +20,17 @@ use crate::adapter::reading::Saved;
 use crate::batch::BatchMachine;
 use crate::checked::{Problem, Reader};
 use crate::state::State;
+use crate::states::head::Head;
 use crate::states::{Checkpoint, Unusable, disk_failure};
 
 /// A snapshot that is being received.
 pub struct Receiving<M> {
     /// Identifies the snapshot.
     meta: SnapshotMeta,
+    /// The place that it must descend from.
+    expected: Option<Place>,
+    /// The index of that place, if it does not. The engine must not wait for a part that is being written to read this.
+    fork: Mutex<Option<Index>>,
     progress: Mutex<Progress<M>>,
 }
 
@@ -37,7 +46,16 @@ struct Progress<M> {
 pub enum Received<M> {
     State(State<M>),
     /// For a durable state machine.
-    File(Checkpoint),
+    File(Box<Checkpoint>),
+}
+
+impl<M: BatchMachine> Received<M> {
+    pub fn place(&self) -> Option<Place> {
+        match self {
+            Received::State(state) => state.place(),
+            Received::File(file) => file.head.history.place(),
+        }
+    }
 }
 
 fn read<M: BatchMachine>(
@@ -51,12 +69,32 @@ fn read<M: BatchMachine>(
     let checked = file.reader.again().and_then(Reader::finish);
     checked.map_err(|problem| LoadError::File(Unusable { path: file.path.clone(), problem }))?;
     let saved = Saved { meta: file.head.meta.clone(), bytes: file.reader.bytes() };
-    Ok((Received::File(file), saved))
+    Ok((Received::File(Box::new(file)), saved))
 }
 
 impl<M: BatchMachine> Receiving<M> {
-    pub fn new(meta: SnapshotMeta) -> Receiving<M> {
-        Receiving { meta, progress: Mutex::new(Progress { file: None, bytes: 0, ready: None }) }
+    pub fn new(meta: SnapshotMeta, expected: Option<Place>) -> Receiving<M> {
+        let progress = Mutex::new(Progress { file: None, bytes: 0, ready: None });
+        Receiving { meta, expected, fork: Mutex::default(), progress }
+    }
+
+    /// The index of the command that the snapshot has lacked, once.
+    pub fn take_fork(&self) -> Option<Index> {
+        self.fork.lock().take()
+    }
+
+    fn descends(&self, group: GroupId, head: &Head) -> bool {
+        let Some(lacking) = self.expected.filter(|place| head.history.relation(*place) != Relation::Ancestor) else {
+            return true;
+        };
+        tracing::error!(
+            group = group.0,
+            index = lacking.index,
+            "discarded a snapshot that lacks a command which is committed here: the other members run on older copies \
+             of their data, or this member has missed too many leader changes and must be replaced"
+        );
+        *self.fork.lock() = Some(Index(lacking.index));
+        false
     }
 
     /// Writes a part. After the last one, reads the new state. False if the transfer must be given up, because the disk
@@ -72,6 +110,9 @@ impl<M: BatchMachine> Receiving<M> {
         }
         let reader = Reader::open(&*common.states.disk, &path).and_then(|reader| reader.ok_or(Problem::Damaged(0)));
         let file = Checkpoint::begin(reader, group, path).map_err(LoadError::File);
+        if file.as_ref().is_ok_and(|file| !self.descends(group, &file.head)) {
+            return Ok(false);
+        }
         match file.and_then(|file| read(common, group, file)) {
             Ok((received, saved)) if saved.meta == self.meta => {
                 progress.ready = Some((received, saved));

@@ -102,7 +102,8 @@ fn run<M: BatchMachine>(
             let Some(last) = entries.last().map(|entry| entry.index) else { return Ok(state) };
             let Results { answers, digests } =
                 state.apply(common.member, &entries).inspect_err(|_| abandon(common, &entries))?;
-            let commands = entries.iter().filter(|entry| entry.command.is_some()).count();
+            let proposers = entries.iter().filter_map(|entry| entry::proposer(entry.command.as_ref()?));
+            let commands = proposers.filter(|proposer| *proposer != entry::Proposer::NOBODY).count();
             observe_time(common, replica, &state);
             // The status comes first, so that a caller who has its result finds its command in it.
             if replica.note_applied(last, commands, digests) {

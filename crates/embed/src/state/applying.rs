@@ -7,6 +7,7 @@ use bytes::Bytes;
 use kontiki_engine::Committed;
 use kontiki_raft::{Index, LogPosition, NodeId};
 
+use crate::ancestry;
 use crate::batch::{Batch, BatchMachine, Command, Failure, Outcome, Purpose};
 use crate::call_error::CallError;
 use crate::entry::{self, Condition, Request};
@@ -52,6 +53,7 @@ impl<M: BatchMachine> State<M> {
             let Some(command) = command else { continue };
             let unknown = || format!("entry {index} was written by a newer version of kontiki-embed: run that version");
             let (proposer, request) = entry::decode(command).ok_or_else(unknown)?;
+            self.record(index, ancestry::begun_by(request));
             let caller = (proposer.member == own).then_some(proposer.token);
             let moment = self.advance_time(index, request)?;
             let source = self.admit(position, proposer.token, moment, request);
@@ -122,6 +124,7 @@ impl<M: BatchMachine> State<M> {
                 self.sessions().close(session);
                 Source::Known(Ok(Bytes::new()))
             }
+            Request::BeginTimeline(_) => Source::Known(Ok(Bytes::new())),
             Request::Tick(_) => Source::Tick([term.0, moment.token].map(u64::to_le_bytes).concat().into()),
         }
     }
@@ -150,7 +153,9 @@ impl<M: BatchMachine> State<M> {
                 finish_step(step, &mut outcomes, books, &mut results);
             }
             match books.as_deref_mut() {
-                Some(Books { mark: Some(mark), sessions, timeline, .. }) => mark.records(sessions, timeline.as_mut()),
+                Some(Books { mark: Some(mark), sessions, timeline, ancestry, .. }) => {
+                    mark.records(sessions, timeline.as_mut(), ancestry)
+                }
                 Some(_) | None => Vec::new(),
             }
         };

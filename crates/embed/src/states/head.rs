@@ -2,6 +2,7 @@
 
 use bytes::{Buf, BufMut, BytesMut};
 use kontiki_engine::{decode_configuration, encode_configuration};
+use kontiki_history::History;
 use kontiki_raft::{GroupId, Index, LogPosition, SnapshotMeta, Term};
 
 use crate::checked::{Problem, Reader};
@@ -11,6 +12,8 @@ const HAS_CHILDREN: u64 = u64::MAX;
 /// A head with other content than a state begins with that number twice, which earlier versions refuse, and one of these.
 const SESSIONS_AND_STATE: u64 = 1;
 const NOTHING: u64 = 2;
+/// In the same position, this announces the length and the bytes of a history. The rest of the head follows them.
+const HISTORY: u64 = 3;
 
 /// What follows a head.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,11 +32,13 @@ pub struct Head {
     /// The groups that were split off from this one. A member that receives this checkpoint never sees their commands.
     pub children: Vec<GroupId>,
     pub content: Content,
+    /// Empty in an export, and before the group's first timeline.
+    pub history: History,
 }
 
 impl Head {
     pub fn of_state(meta: SnapshotMeta, children: Vec<GroupId>) -> Head {
-        Head { meta, children, content: Content::State }
+        Head { meta, children, content: Content::State, history: History::default() }
     }
 
     /// Unlike a checkpoint, an export belongs to no cluster.
@@ -43,6 +48,13 @@ impl Head {
 
     pub fn encode(&self, group: GroupId) -> BytesMut {
         let mut out = BytesMut::new();
+        if self.history.place().is_some() {
+            let history = self.history.encode();
+            for number in [HAS_CHILDREN, HAS_CHILDREN, HISTORY, history.len() as u64] {
+                out.put_u64_le(number);
+            }
+            out.put_slice(&history);
+        }
         let first: &[u64] = match self.content {
             Content::State => &[],
             Content::SessionsAndState => &[HAS_CHILDREN, HAS_CHILDREN, SESSIONS_AND_STATE],
@@ -72,6 +84,7 @@ impl Head {
     }
 
     fn decode(block: &[u8]) -> Option<(GroupId, Head)> {
+        let (history, block) = split_history(block)?;
         let (content, mut block) = match block.strip_prefix(&[0xff; 16]) {
             None => (Content::State, block),
             Some(mut rest) => match rest.try_get_u64_le().ok()? {
@@ -88,6 +101,15 @@ impl Head {
         }
         let position = LogPosition { term: Term(next()?), index: Index(next()?) };
         let meta = SnapshotMeta { position, configuration: decode_configuration(block)?.into() };
-        Some((GroupId(group), Head { meta, children, content }))
+        Some((GroupId(group), Head { meta, children, content, history }))
     }
+}
+
+/// The history at the beginning of a head, and the rest. `None` if it is malformed.
+fn split_history(block: &[u8]) -> Option<(History, &[u8])> {
+    let announced = block.strip_prefix(&[0xff; 16]).and_then(|rest| rest.strip_prefix(&HISTORY.to_le_bytes()));
+    let Some(mut rest) = announced else { return Some((History::default(), block)) };
+    let length = usize::try_from(rest.try_get_u64_le().ok()?).ok()?;
+    let (history, rest) = rest.split_at_checked(length)?;
+    Some((History::decode(history).filter(|history| history.place().is_some())?, rest))
 }

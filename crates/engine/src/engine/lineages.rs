@@ -95,7 +95,7 @@ impl Admission {
             | Frame::Call { .. }
             | Frame::Answer { .. } => {}
         }
-        if group.has_forked_snapshot() {
+        if group.has_forked_snapshot() || is_shut_out(group, from) {
             return false;
         }
         let own = Own::of(group, self.noted_commit);
@@ -106,6 +106,11 @@ impl Admission {
             && matches!(own.decide(shared.id, from, frame, None), Decision::Pass)
             && own.fork(&shared.log, from, frame).is_none()
     }
+}
+
+/// True if the replica [ignores](StateMachine::ignores_non_members) this sender.
+fn is_shut_out<S: StateMachine>(group: &Group<S>, from: NodeId) -> bool {
+    !group.members().is_member(from) && group.machine().ignores_non_members()
 }
 
 /// What a replica knows about another one.
@@ -333,6 +338,7 @@ impl<S: StateMachine> Engine<S> {
     pub(super) fn admits(&mut self, from: NodeId, frame: &Frame) -> bool {
         let (group, id, now) = (frame.group(), self.shared.id, self.shared.now);
         let forked_snapshot = match self.groups.get_mut(group) {
+            Some(replica) if is_shut_out(replica, from) => return false,
             Some(replica) => replica.take_forked_snapshot(from),
             None if matches!(frame, Frame::SnapshotChunk { .. }) => {
                 self.repairs.get_mut(&group).and_then(|repair| repair.replica.machine.snapshot_fork())
@@ -420,7 +426,12 @@ impl<S: StateMachine> Engine<S> {
                 let lineage = own.lineage(id)?;
                 let record = self.lineages.records.entry((group, from)).or_default();
                 // A frame of a foreign replica must not be admitted on the word of the replica that has replaced it.
-                let held = record.held.take().filter(|_| !record.is_foreign());
+                // Nor would any answer ever settle a frame from a disk that the sender no longer has.
+                let is_of_present_disk = |frame: &Frame| match frame {
+                    Frame::Raft { message, .. } => message.incarnation == theirs.disk,
+                    _ => true,
+                };
+                let held = record.held.take().filter(|frame| !record.is_foreign() && is_of_present_disk(frame));
                 record.divergence = match lineage.relation(&theirs) {
                     Relation::Apart(divergence) => Some(divergence),
                     Relation::Same | Relation::Open => None,
