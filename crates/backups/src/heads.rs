@@ -8,16 +8,16 @@
 //! This needs no conditional write, only a listing that shows every finished write.
 
 mod files;
+mod other_writers;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
 use std::num::NonZeroU64;
-use std::time::Duration;
 
 use kontiki_history::Place;
 
 use self::files::{Head, Listed};
+pub use self::other_writers::{OtherWriters, SecondWriter};
 use crate::destination::{Destination, DestinationError};
 
 const DIRECTORY: &str = "heads/";
@@ -85,6 +85,19 @@ impl<'d> Heads<'d> {
         Ok(!self.list()?.heads.is_empty())
     }
 
+    /// Whoever descends from these places owns the directory. There are as few as possible, for a caller that knows only the
+    /// end of its history.
+    pub fn last_places(&self) -> Result<Vec<Place>, DestinationError> {
+        let listed = self.list()?;
+        let highest = listed.sequence();
+        let with_number = |number: u64| listed.heads.iter().filter(move |head| head.sequence == number);
+        // If only one head has the number before, the writers of the highest number have descended from it.
+        if with_number(listed.oldest_kept()).count() > 1 {
+            return Ok(listed.newest());
+        }
+        Ok(with_number(highest).map(|head| head.place).collect())
+    }
+
     /// The member or store that has written here last, unless the newest heads are from commands.
     pub fn last_writer(&self) -> Result<Option<NonZeroU64>, DestinationError> {
         let signed = self.list()?.heads.into_iter().filter(|head| head.writer.is_some());
@@ -129,6 +142,18 @@ impl<'d> Heads<'d> {
         Err(DestinationError::failed("update", self.destination.show(&self.path), problem).into())
     }
 
+    /// Adds a head from which nobody descends, so that every writer moves to another directory.
+    pub fn seal(&self, writer: &impl Writer) -> Result<(), DestinationError> {
+        let listed = self.list()?;
+        let head = Head {
+            sequence: listed.sequence().saturating_add(1),
+            writer: None,
+            nonce: writer.nonce(),
+            place: Place { index: 0, timeline: writer.nonce() },
+        };
+        self.destination.write(&listed.path_for(&self.path, &head), b"\n")
+    }
+
     fn remove_old(&self, listed: &Listed, writer: &impl Writer) {
         let kept = listed.oldest_kept();
         let mut old = listed.paths.iter().filter(|(sequence, _)| *sequence < kept);
@@ -137,52 +162,5 @@ impl<'d> Heads<'d> {
         if listed.sequence().is_multiple_of(PRUNING_INTERVAL) {
             writer.prune(&listed.newest());
         }
-    }
-}
-
-/// Notices writes to the directories of other branches.
-#[derive(Debug, Default)]
-pub struct OtherWriters {
-    /// The end of each directory, and when it was last seen to grow.
-    seen: BTreeMap<String, (End, Option<Duration>)>,
-}
-
-/// The last sequence number of a directory's heads, and the name of its last backup file. An idle etcd store adds backups, but
-/// no heads.
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct End(u64, Option<String>);
-
-impl End {
-    fn of(destination: &dyn Destination, directory: &str) -> Result<End, DestinationError> {
-        let backups = destination.list(&format!("{directory}/backups/"))?.files;
-        let sequence = Heads::of(destination, directory).list()?.sequence();
-        Ok(End(sequence, backups.into_iter().map(|(name, _)| name).max()))
-    }
-
-    fn is_after(&self, earlier: &End) -> bool {
-        self.0 > earlier.0 || self.1 > earlier.1
-    }
-}
-
-impl OtherWriters {
-    /// A writer counts for this long after its last file.
-    const ACTIVE_FOR: Duration = Duration::from_secs(15 * 60);
-
-    /// Looks at the directories of the cluster's other branches, and returns one that has grown recently. One that cannot be
-    /// listed, as when it belongs to another user, must not keep the cluster from making its own backups.
-    pub fn find(&mut self, destination: &dyn Destination, directories: &[String], now: Duration) -> Option<String> {
-        self.seen.retain(|directory, _| directories.contains(directory));
-        for directory in directories {
-            let end = End::of(destination, directory);
-            let end = end.inspect_err(|error| tracing::warn!(%error, "cannot check another branch of the backups"));
-            let Ok(end) = end else { continue };
-            let seen = self.seen.entry(directory.clone()).or_insert_with(|| (end.clone(), None));
-            if end.is_after(&seen.0) {
-                *seen = (end, Some(now));
-            }
-        }
-        let is_recent = |grown: Duration| now.saturating_sub(grown) < OtherWriters::ACTIVE_FOR;
-        let active = self.seen.iter().find(|(_, (_, grown))| grown.is_some_and(is_recent));
-        active.map(|(directory, _)| destination.show(directory))
     }
 }

@@ -3,10 +3,13 @@
 //! The files at the destination decide, not the memory of a process. So restarts and leader changes cause neither additional nor
 //! missing backups. A backup is due when the newest one is older than the interval, or when the change log no longer continues it.
 
+mod periods;
+
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::destination::Destination;
+pub use self::periods::{periods_of, retention_in_force};
+use crate::destination::{Destination, DestinationError};
 use crate::host::Host;
 use crate::retention::Retention;
 use crate::time::milliseconds;
@@ -57,7 +60,7 @@ pub enum Survey<B> {
 /// The store that is backed up. All methods may block.
 pub trait Subject {
     type Backup;
-    type Error;
+    type Error: From<DestinationError>;
     /// Whatever decides if this process makes backups, and for which timeline.
     type Role: PartialEq;
 
@@ -69,6 +72,10 @@ pub trait Subject {
     fn find_gap(&self, newest: &Self::Backup) -> Result<Option<Self::Error>, Self::Error>;
     /// Makes and verifies a backup. `None` if the role has changed meanwhile.
     fn back_up(&self) -> Result<Option<Self::Backup>, Self::Error>;
+    /// Where the [retention periods](periods_of) for a backup are, in the destination of the schedule.
+    fn periods(&self, backup: &Self::Backup) -> String;
+    /// When the oldest scheduled backup in a backup's directory was made, in milliseconds since 1970.
+    fn oldest_ms(&self, backup: &Self::Backup) -> Result<Option<u64>, Self::Error>;
     /// Removes the backups that have expired now that `newest` exists.
     fn expire(&self, retention: Retention, newest: &Self::Backup) -> Result<(), Self::Error>;
     /// Reports a failure, or that the task has succeeded.
@@ -106,6 +113,9 @@ pub struct Scheduler<Role> {
     next_survey: Duration,
     /// When the change log was last found to be complete.
     gap_checked: Duration,
+    /// The time of day at which this scheduler was made.
+    began_ms: u64,
+    has_recorded_period: bool,
     backoff: Backoff,
 }
 
@@ -118,6 +128,8 @@ impl<Role: PartialEq> Scheduler<Role> {
             role: None,
             next_survey: Duration::ZERO,
             gap_checked: host.now(),
+            began_ms: host.time_of_day_ms(),
+            has_recorded_period: false,
             backoff: Backoff::default(),
         }
     }
@@ -163,7 +175,14 @@ impl<Role: PartialEq> Scheduler<Role> {
 
     /// Makes a backup if one is due. Returns the time until the next survey.
     fn step<S: Subject>(&mut self, subject: &S) -> Result<Duration, S::Error> {
-        match subject.survey()? {
+        let survey = subject.survey()?;
+        // A changed period must not wait for the next backup to be recorded. That backup reports a failure.
+        if let Survey::Newest { backup, .. } = &survey
+            && !self.has_recorded_period
+        {
+            drop(self.retention(subject, backup));
+        }
+        match survey {
             Survey::Standby => {
                 subject.report(Task::Expiry, None);
                 return Ok(self.list_interval);
@@ -175,10 +194,18 @@ impl<Role: PartialEq> Scheduler<Role> {
             Survey::Newest { .. } | Survey::NoBackup => {}
         }
         let Some(backup) = subject.back_up()? else { return Ok(FIRST_RETRY) };
-        if let Some(retention) = self.schedule.retention {
-            subject.report(Task::Expiry, subject.expire(retention, &backup).err().as_ref());
-        }
+        let rule = self.retention(subject, &backup);
+        let expired = rule.and_then(|rule| rule.map_or(Ok(()), |rule| subject.expire(rule, &backup)));
+        subject.report(Task::Expiry, expired.err().as_ref());
         Ok(Duration::ZERO)
+    }
+
+    fn retention<S: Subject>(&mut self, subject: &S, newest: &S::Backup) -> Result<Option<Retention>, S::Error> {
+        let now = self.host.time_of_day_ms();
+        let has_inherited = || subject.oldest_ms(newest).map(|oldest| oldest.is_some_and(|ms| ms < self.began_ms));
+        let rule = retention_in_force(&subject.periods(newest), &self.schedule, now, has_inherited)?;
+        self.has_recorded_period = true;
+        Ok(rule)
     }
 
     fn gap_check_interval(&self) -> Duration {

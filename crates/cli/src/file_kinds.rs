@@ -26,6 +26,18 @@ pub fn start(path: &Path) -> Option<Vec<u8>> {
     Some(start)
 }
 
+/// Fails for a file that exists and cannot be read. It may be the last backup of another cluster.
+pub fn check_replaceable(path: &Path) -> Result<(), Failure> {
+    match File::open(path).and_then(|mut file| file.read(&mut [0; 512])) {
+        Err(error) if path.is_file() => Err(Failure::error(format!(
+            "refusing to overwrite {}, which cannot be read ({error}) and may be another backup. Remove it, or choose \
+             another file name",
+            path.display()
+        ))),
+        _ => Ok(()),
+    }
+}
+
 /// True for a snapshot of the etcd store.
 pub fn is_snapshot(path: &Path) -> bool {
     start(path).is_some_and(|start| start.starts_with(SNAPSHOT_MAGIC))

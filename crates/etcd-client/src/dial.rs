@@ -113,6 +113,19 @@ impl Address {
     }
 }
 
+/// Whether a process is listening at an endpoint. None if its machine does not tell.
+pub async fn listens(endpoint: &str) -> Option<bool> {
+    let connected = match Address::parse(endpoint).ok()?.place {
+        Socket::Tcp(host, port) => TcpStream::connect((host.as_str(), port)).await.map(drop),
+        Socket::Unix(path) => UnixStream::connect(path).await.map(drop),
+    };
+    match connected.map_err(|error| error.kind()) {
+        Ok(()) => Some(true),
+        Err(io::ErrorKind::ConnectionRefused | io::ErrorKind::NotFound) => Some(false),
+        Err(_) => None,
+    }
+}
+
 /// The scheme in lower case, and the rest. `unix:` may be without slashes, as in gRPC's own addresses.
 fn split_scheme(endpoint: &str) -> (String, &str) {
     if let Some((scheme, rest)) = endpoint.split_once("://") {

@@ -30,6 +30,6 @@ pub mod variables;
 
 pub use connection::{Connection, Link, stale};
 pub use context::Context;
-pub use dial::Address;
+pub use dial::{Address, listens};
 pub use format::Format;
 pub use kontiki_etcd_health::{messages, names};

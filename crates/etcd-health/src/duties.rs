@@ -37,6 +37,10 @@ pub(crate) fn finding(row: &Row, duty: &str, complaint: &str) -> Finding {
         Some(Duty::Standby) => {
             "run `kontiki standby status` for details, and make sure that `kontiki standby follow` is running"
         }
+        Some(Duty::Backup) if complaint.contains(kontiki_health::duty::SECOND_WRITER) => {
+            "look for members that were started from copies of this cluster's data directories. This finding ends 15 \
+             minutes after their last backup file"
+        }
         Some(Duty::Backup | Duty::ChangeLog) => {
             "make sure that the member can write to the backup destination (--backup-to). It retries automatically"
         }

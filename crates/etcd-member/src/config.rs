@@ -14,6 +14,7 @@ use kontiki_tls::TlsFiles;
 use self::connections::ConnectionSettings;
 use self::identity::IdentitySettings;
 use self::tenants::TenantSettings;
+pub use self::tenants::port_range;
 use crate::discovery::Discovery;
 use crate::flags::{ConfigError, Settings, bounded, choice, value_error};
 use crate::traces::TraceSettings;

@@ -1,10 +1,8 @@
-//! Who writes to a directory. A cluster whose directories were copied has the same lineage as its original, and at
-//! first the same state, so both would continue the same files. Each writer therefore leaves a claim, and writes only
-//! while its claim is the newest.
+//! Says who writes the change log in a directory. A writer leaves a claim, and writes only while its claim is the newest. No claim
+//! is ever overwritten, because some buckets forbid that.
 //!
-//! A new leader's claim replaces that of the former leader, who no longer cares. If a member that is still responsible
-//! finds its claim replaced, a copy has done that. The member then claims the directory again and insists, and the copy
-//! moves to another directory. No claim is ever overwritten, because some buckets forbid that.
+//! A tenant's claims carry its cluster's backup token. The default tenant needs [claims](crate::legacy::claims) only below
+//! feature level 1.
 
 use std::fmt;
 
@@ -23,12 +21,12 @@ pub struct Claim {
     insists: bool,
 }
 
-/// What has become of a claim.
+/// Whether a writer still has its directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Standing {
-    /// It is the newest.
+    /// It has.
     Held,
-    /// Somebody else has taken over, or the claim was removed.
+    /// Somebody else has taken over, or the files were removed.
     Replaced,
     /// The writer before has taken the directory back.
     Refused,
@@ -64,6 +62,11 @@ impl Claim {
         Ok(self)
     }
 
+    /// Whether its writer has taken the directory back from a copy.
+    pub fn insists(&self) -> bool {
+        self.insists
+    }
+
     /// Looks if it still holds.
     pub fn standing(&self, repository: &Repository) -> Result<Standing, BackupError> {
         Ok(match Claim::all(repository, self.scope)?.into_iter().max() {
@@ -81,7 +84,7 @@ impl Claim {
         Ok(Claim::list(repository)?.into_iter().filter(|claim| claim.scope == scope).collect())
     }
 
-    fn list(repository: &Repository) -> Result<Vec<Claim>, BackupError> {
+    pub fn list(repository: &Repository) -> Result<Vec<Claim>, BackupError> {
         let files = repository.destination.list(&format!("{}/claims/", repository.name))?.files;
         Ok(files.iter().filter_map(|(name, _)| Claim::read(name)).collect())
     }

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use kontiki_health::duty::Status;
+use kontiki_health::duty::{Status, deadline_after_takeover};
 use kontiki_store::BackupDuties;
 use kontiki_store::tenants::{BackupLimits, Host};
 use kontiki_sync::Mutex;
@@ -52,9 +52,9 @@ impl Reporter {
         let task = if state.current().is_some() { &state.progress.scheduler } else { &state.progress.recorder };
         let attempts = task.status(state.host.now());
 
-        // After a restart or an election, the member needs time for a backup that is long due.
         let due = last.map_or(Duration::ZERO, |last| last.saturating_add(limits.interval));
-        let deadline = due.max(now.saturating_sub(responsible_for)).saturating_add(limits.duration);
+        let since = now.saturating_sub(responsible_for);
+        let deadline = deadline_after_takeover(due, since, limits.duration, attempts.cause.is_some());
         let scheduled = Status::at(now, last, Some(deadline));
         let due = std::cmp::min_by(scheduled.due, attempts.due, |one, other| one.by_deadline(*other));
         Status { due, cause: attempts.cause, ..scheduled }.because(unresponsive(state))
@@ -67,8 +67,10 @@ impl Reporter {
         let Some(responsible_for) = self.responsible_for(state) else { return Status::at(now, last, None) };
         // A recorder that keeps writing can still fall behind, which the oldest unsaved change shows.
         let oldest_unsaved = time_of(state.store.backups().pending_since_ms.load(Relaxed)).unwrap_or(now);
-        let waits_since = last.unwrap_or_default().min(oldest_unsaved).max(now.saturating_sub(responsible_for));
-        let status = Status::at(now, last, Some(waits_since.saturating_add(allowance)));
+        let waits_since = last.unwrap_or_default().min(oldest_unsaved);
+        let since = now.saturating_sub(responsible_for);
+        let deadline = deadline_after_takeover(waits_since, since, allowance, attempts.cause.is_some());
+        let status = Status::at(now, last, Some(deadline));
         Status { cause: attempts.cause, ..status }.because(unresponsive(state))
     }
 

@@ -29,6 +29,11 @@ pub enum BackupError {
     Misnamed { path: String },
     #[error("backup {0} and the change log are from different clusters. Choose a different backup with --backup")]
     ForeignChanges(u32),
+    #[error(
+        "the change log continues another history after revision {0}, probably because a running machine was cloned. \
+         The last state that can be restored from these files is --revision {0}"
+    )]
+    BrokenLink(i64),
     #[error("the change log files after revision {reached} have disappeared from {repository}")]
     ChangesGone { reached: i64, repository: String },
     #[error("revisions {first} to {last} are missing from the change log")]
@@ -37,10 +42,10 @@ pub enum BackupError {
     ChangesCompacted(i64),
     #[error("another cluster has recently written to the backup directory {0}")]
     OtherWriter(String),
-    #[error("another copy of this cluster writes backups to {0}: stop it, or change its --backup-to")]
-    SecondWriter(String),
-    #[error("the tenant {name} cannot be restored: {settings} lists it, but it has no complete backup")]
-    TenantWithoutBackup { name: String, settings: String },
+    #[error("backups are waiting, because tenant {name} cannot be compared with its existing backups: {cause}")]
+    NotCompared { name: String, cause: Box<BackupError> },
+    #[error("the tenant {name} cannot be restored: {settings} lists it, but {problem}")]
+    TenantWithoutBackup { name: String, settings: String, problem: String },
     #[error("member {0:x} writes unencrypted backups: set --backup-age-key-file on that member too")]
     UnencryptedWriter(u64),
     #[error(

@@ -9,8 +9,8 @@
 //! - In a member, [`tail`] and [`notes`] keep the newest changes in memory, [`recorder`] writes them as [`segment`]s, and
 //!   [`schedule`] takes the backups. [`tenants`] does the same for the other tenants, and saves their settings.
 //!   [`service`] starts and stops them.
-//! - [`lineage`] finds a member's repository, and the files that it has [`inherited`] from an earlier version. A [`claim`] keeps
-//!   copies of the cluster out of it, and [`keys`] those who cannot open its files.
+//! - [`lineage`] finds a member's repository, and [`past`] where its files end. [`keys`] keeps out those who cannot open them.
+//! - [`legacy`] deals with the files and the members of earlier releases.
 //!
 //! [`standby`] keeps a second store up to date instead of a destination, and switches over to it.
 //!
@@ -23,12 +23,13 @@ mod bug;
 mod claim;
 mod duties;
 mod error;
-mod inherited;
 pub mod keys;
+mod legacy;
 mod lineage;
 pub mod lineages;
 pub mod names;
 pub mod notes;
+mod past;
 pub mod plan;
 mod progress;
 mod recorder;

@@ -121,6 +121,20 @@ impl Chain {
         self.segments.last().into_iter().chain(&self.notes).map(|name| name.until).fold(self.base.name.time, u64::max)
     }
 
+    /// The last moment that can be restored from this chain or from a later backup within it. A cluster without writes adds
+    /// only backups.
+    pub fn until_with(&self, backups: &[Backup]) -> u64 {
+        backups.iter().filter(|backup| self.contains(&backup.name)).map(|it| it.name.time).fold(self.until(), u64::max)
+    }
+
+    /// Whether the chain passes through the state of a scheduled backup.
+    fn contains(&self, name: &BackupName) -> bool {
+        let base = self.base.name;
+        name.timeline.is_some()
+            && base.timeline == name.timeline
+            && (base.revision..=self.last()).contains(&name.revision)
+    }
+
     /// The first revision after the chain of which there is a trace, with its time.
     fn continued(&self, backups: &[Backup]) -> Option<(i64, u64)> {
         let is_later = |name: &&BackupName| name.number > self.base.name.number && name.revision > self.last();
@@ -133,14 +147,7 @@ impl Chain {
 pub fn ranges(backups: &[Backup], segments: &[SegmentName]) -> Vec<Chain> {
     let mut ranges: Vec<Chain> = Vec::new();
     for backup in backups {
-        let name = backup.name;
-        let contains = |range: &Chain| {
-            let base = range.base.name;
-            name.timeline.is_some()
-                && base.timeline == name.timeline
-                && (base.revision..=range.last()).contains(&name.revision)
-        };
-        if !ranges.iter().any(contains) {
+        if !ranges.iter().any(|range| range.contains(&backup.name)) {
             ranges.push(Chain::of(*backup, segments));
         }
     }
@@ -246,82 +253,4 @@ pub fn lines(backups: &[Backup], segments: &[SegmentName]) -> Vec<Vec<Backup>> {
 }
 
 #[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used)]
-    use super::*;
-
-    fn plan(target: Target, bases: &[Backup], backups: &[Backup], segments: &[SegmentName]) -> Result<Chain, String> {
-        super::plan(target, bases, backups, segments, time::now()).map_err(|refusal| refusal.to_string())
-    }
-
-    /// Revision N is made at second N.
-    fn backup(number: u32, revision: i64, random: Option<u32>) -> Backup {
-        let timeline = random.map(|random| Timeline { founder: 1, random });
-        Backup {
-            name: BackupName { number, time: revision as u64 * 1000, revision, member: 1, timeline },
-            bytes: 1,
-            is_measured: true,
-        }
-    }
-
-    fn segments(ranges: &[(u32, i64, i64)]) -> Vec<SegmentName> {
-        let segment = |&(random, first, last): &(u32, i64, i64)| SegmentName {
-            timeline: Timeline { founder: 1, random },
-            first,
-            last,
-            until: last as u64 * 1000,
-            is_inherited: false,
-        };
-        ranges.iter().map(segment).collect()
-    }
-
-    #[test]
-    fn a_target_is_reached_from_the_nearest_backup_with_changes() {
-        let backups = [backup(1, 10, Some(1)), backup(2, 20, Some(1)), backup(3, 22, None)];
-        let segments = segments(&[(1, 8, 15), (1, 12, 14), (1, 14, 25), (1, 26, 30), (2, 31, 40)]);
-        let base = |target| plan(target, &backups, &backups, &segments).map(|chain| chain.base.name.number);
-        assert_eq!([19, 20, 22, 23].map(|revision| base(Target::Revision(revision)).unwrap()), [1, 2, 3, 3]);
-        assert_eq!([Target::Time(19_999), Target::Time(24_000), Target::Latest].map(|at| base(at).unwrap()), [1, 3, 3]);
-        assert!(base(Target::Revision(31)).unwrap_err().contains("the latest backed-up revision is 30"));
-        assert!(base(Target::Time(9_000)).unwrap_err().contains("earlier than the oldest usable backup"));
-        assert_eq!(ranges(&backups, &segments).iter().map(Chain::last).collect::<Vec<_>>(), [30, 22]);
-    }
-
-    #[test]
-    fn backups_are_divided_where_revisions_repeat() {
-        let first = [backup(1, 10, Some(1)), backup(2, 12, None), backup(3, 20, Some(2))];
-        let later = |number, revision, random| {
-            let backup = backup(number, revision, random);
-            Backup { name: BackupName { time: u64::from(number) * 100_000, ..backup.name }, ..backup }
-        };
-        let second = [later(4, 22, Some(3)), later(5, 23, None), later(6, 1, None)];
-        let lines = lines(&[first, second].concat(), &segments(&[(1, 11, 15), (2, 21, 25)]));
-        assert_eq!(lines, [&first[..], &second[..2], &second[2..]]);
-    }
-
-    #[test]
-    fn a_time_that_a_wrong_clock_has_passed_twice_is_refused() {
-        let mut backups = [backup(1, 1000, Some(1)), backup(2, 1010, Some(1)), backup(3, 1020, Some(1))];
-        let (segments, target) = (segments(&[(1, 1001, 1008), (1, 1009, 1020)]), Target::Time(1_005_000));
-        backups[2].name.time = 100_000;
-        let refusal = plan(target, &backups, &backups, &segments).unwrap_err();
-        assert!(refusal.contains(
-            "behind at the later revision, add --backup 1. If the clock was ahead at the earlier revision, add \
-             --backup 3"
-        ));
-        assert_eq!(plan(target, &backups[..1], &backups, &segments).unwrap().base.name.number, 1);
-        (backups[1].name.time, backups[2].name.time) = (u64::MAX, 1_020_000);
-        assert_eq!(plan(Target::Time(1_030_000), &backups, &backups, &segments).unwrap().base.name.number, 3);
-    }
-
-    #[test]
-    fn a_target_in_a_gap_is_refused() {
-        let backups = [backup(1, 10, Some(1)), backup(2, 30, Some(2))];
-        let segments = segments(&[(1, 11, 15), (2, 31, 35), (2, 38, 40)]);
-        for target in [Target::Revision(16), Target::Time(20_000), Target::Revision(39), Target::Latest] {
-            let refusal = plan(target, &backups, &backups, &segments).unwrap_err();
-            assert!(refusal.contains("there is a gap"), "{target:?}: {refusal}");
-        }
-        assert!(plan(Target::Time(34_000), &backups, &backups, &segments).is_ok());
-    }
-}
+mod tests;

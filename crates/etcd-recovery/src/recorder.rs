@@ -8,15 +8,18 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use kontiki_backups::heads::Ownership;
 use kontiki_backups::scheduler::Backoff;
 use kontiki_kv::standby::{Phase, Role};
 
 use crate::claim::{Claim, Standing};
 use crate::error::BackupError;
 use crate::keys;
-use crate::lineage::{self, Fit, Past};
+use crate::legacy::{self, before_lineages};
+use crate::lineage;
 use crate::names::{RepositoryName, SegmentName};
 use crate::notes::Note;
+use crate::past::{Fit, Past};
 use crate::progress::FAILING_MAX;
 use crate::repository::Repository;
 use crate::segment;
@@ -27,8 +30,6 @@ use crate::tail::Next;
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// A member that does not know its lineage for this long is in a cluster with members of an earlier version.
 const LINEAGE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The time for a copy of the cluster to finish a write that it began before its claim was refused.
-const LAST_WRITE: Duration = Duration::from_secs(1);
 /// Above this many notes on one revision, those on leases are replaced by a statement of all leases.
 const NOTES_MAX: usize = 4096;
 /// A file with notes replaces the one before it. This many stay, because a restore may be about to read one.
@@ -54,9 +55,9 @@ pub struct Recorder<'s> {
     shared: &'s BackupState,
     at: Position,
     written: Duration,
-    /// When the claim was last found to hold.
+    /// When the directory was last found to be this member's.
     checked: Duration,
-    /// The claim that no longer holds.
+    /// The directory that no longer is.
     lost: Option<(Duty, RepositoryName, Standing)>,
     /// Since when the member has had a duty, but no lineage.
     without_lineage: Option<Duration>,
@@ -143,7 +144,7 @@ impl<'s> Recorder<'s> {
     fn step(&mut self, duty: Duty) -> Result<(), BackupError> {
         let Some(chosen) = self.shared.current() else { return self.take_over(duty) };
         let interval = self.shared.schedule.changes_interval;
-        // An idle member looks, too. Otherwise a copy could take its directory, and remove its backups.
+        // An idle member looks, too. If a copy has taken its directory, it needs a backup in a new one.
         let look_every = interval.map_or(Duration::from_secs(60), |interval| interval.max(Duration::from_secs(1)));
         if (self.shared.log.doubts_claim.swap(false, Relaxed) || self.age_of(self.checked) >= look_every)
             && !self.holds(&chosen)?
@@ -173,7 +174,7 @@ impl<'s> Recorder<'s> {
 
     /// True if this member may still write to its directory. Otherwise it takes over again.
     fn holds(&mut self, chosen: &Chosen) -> Result<bool, BackupError> {
-        let standing = chosen.standing()?;
+        let standing = self.shared.standing(chosen)?;
         self.checked = self.shared.host.now();
         if standing != Standing::Held {
             self.lost = Some((chosen.duty, chosen.repository.name, standing));
@@ -222,7 +223,8 @@ impl<'s> Recorder<'s> {
         if !self.shared.may_add_to(&chosen.repository)? {
             return Ok(false);
         }
-        self.at.saved = segment::write(&chosen.repository, chosen.timeline, &records, notes)?.last;
+        let follows = self.shared.fingerprint(first.revision - 1)?;
+        self.at.saved = segment::write(&chosen.repository, chosen.timeline, follows, &records, notes)?.last;
         self.shared.log.saved.store(self.at.saved, Relaxed);
         self.at.notes.clear();
         self.has_written();
@@ -306,16 +308,17 @@ impl<'s> Recorder<'s> {
         let Some(lineage) = shared.lineage() else { return self.take_over_without_lineage(duty) };
         keys::check_writer(shared, lineage)?;
         let lost = self.lost.filter(|(of, ..)| *of == duty).map(|(_, name, standing)| (name, standing));
-        let taken = lost.filter(|(_, standing)| *standing == Standing::Refused).map(|(name, _)| name);
-        let mut repository = lineage::branch(shared, lineage, taken)?;
-        let insists = lost == Some((repository.name, Standing::Replaced));
-        let scope = if shared.by_all { shared.store.status().member_id } else { 0 };
-        let claim = Claim::make(&repository, scope, insists, shared.random())?;
-        if insists {
-            shared.host.sleep(LAST_WRITE)?;
-        }
-        lineage::inherit(shared, &mut repository)?;
-        // Only since the claim has the directory had no other writer.
+        // So even an idle cluster leaves a head that no earlier copy has.
+        shared.host.wait(shared.store.begin_timeline())?;
+        let mut repository = lineage::branch(shared, lineage, legacy::claims::taken(lost))?;
+        let may_have_earlier_writer = legacy::claims::are_in_use(&repository)?;
+        let claim = match repository.heads().advance(shared)? {
+            Ownership::Own if !may_have_earlier_writer => None,
+            Ownership::Own | Ownership::Unrecorded => Some(legacy::claims::claim(shared, &repository, lost)?),
+            Ownership::Foreign => return Err(BackupError::OtherWriter(repository.show())),
+        };
+        before_lineages::inherit(shared, &mut repository)?;
+        // Only now has the directory no other writer.
         let past = Past::of(shared, &repository)?;
         if past.fit == Fit::Diverged {
             return Err(BackupError::OtherWriter(repository.show()));
@@ -330,7 +333,7 @@ impl<'s> Recorder<'s> {
         }
         shared.store.backups().branch.store(number, Relaxed);
         (self.lost, self.checked) = (None, self.shared.host.now());
-        self.go_on(duty, repository, Some(claim), Some(past))
+        self.go_on(duty, repository, claim, Some(past))
     }
 
     /// Members of an earlier version may lead again, so the files stay where they look for them.
@@ -339,7 +342,7 @@ impl<'s> Recorder<'s> {
         if self.age_of(since) < LINEAGE_TIMEOUT {
             return Ok(());
         }
-        let (repository, past) = lineage::before_lineage(self.shared)?;
+        let (repository, past) = before_lineages::before_lineage(self.shared)?;
         self.go_on(duty, repository, None, past)
     }
 

@@ -91,10 +91,10 @@ impl<'c> Changes<'c> {
             self.has_ended = true;
             return Ok(());
         };
+        self.check_link(&record, state)?;
         let notes = std::mem::take(&mut record.notes);
         if record.revision <= self.revision {
             // It is in the backup, or in the segment before.
-            self.check_base(&record, state)?;
             return self.add(notes);
         }
         let (after, before): (Vec<Note>, Vec<Note>) = notes.into_iter().partition(|note| note.made_revision);
@@ -125,15 +125,18 @@ impl<'c> Changes<'c> {
         }
     }
 
-    /// A backup of `backup now` has no timeline, so only its last revision shows that the changes belong to it.
-    fn check_base(&self, record: &Record, state: &Reader) -> Result<(), BackupError> {
+    /// Checks that a record is from the history of the state. Heads cannot tell apart two machines that were cloned while they
+    /// ran, and earlier releases write none.
+    fn check_link(&self, record: &Record, state: &Reader) -> Result<(), BackupError> {
+        // Every cluster begins with revision 1, which has no changes.
+        let is_relevant = self.revision > 1 && self.target != Target::Revision(self.revision);
+        let Some(expected) = record.fingerprint_of(self.revision).filter(|_| is_relevant) else { return Ok(()) };
         let base = self.chain.base.name;
-        if base.timeline.is_some() || record.revision != base.revision || self.target == Target::Revision(base.revision)
-        {
-            return Ok(());
-        }
-        match Draft::of_history(state, base.revision, base.revision)? {
-            Some(own) if own[0].fingerprint() != record.fingerprint() => Err(BackupError::ForeignChanges(base.number)),
+        match Draft::of_history(state, self.revision, self.revision)? {
+            Some(own) if own[0].fingerprint() != expected && self.revision == base.revision => {
+                Err(BackupError::ForeignChanges(base.number))
+            }
+            Some(own) if own[0].fingerprint() != expected => Err(BackupError::BrokenLink(self.revision)),
             Some(_) | None => Ok(()),
         }
     }

@@ -8,8 +8,11 @@ use kontiki_backups::heads::Heads;
 use kontiki_code_size::{ColdSort, CollectTree};
 
 use crate::error::BackupError;
-use crate::inherited::{self, Inherited};
 use crate::names::{BackupName, RepositoryName, SegmentName, Timeline};
+
+pub mod legacy;
+
+use legacy::Inherited;
 
 /// The extension of a snapshot.
 pub const SNAPSHOT: &str = ".db";
@@ -60,6 +63,11 @@ impl Backups {
         self.names().map(|name| name.number).max().unwrap_or(0).saturating_add(1)
     }
 
+    /// When the oldest backup that a member has made was taken.
+    pub fn oldest_scheduled_ms(&self) -> Option<u64> {
+        self.good.iter().find(|backup| backup.name.timeline.is_some()).map(|backup| backup.name.time)
+    }
+
     /// The names of good and unfinished backups.
     pub fn names(&self) -> impl Iterator<Item = BackupName> {
         self.good.iter().map(|backup| backup.name).chain(self.unfinished.iter().map(|(name, _)| *name))
@@ -84,8 +92,8 @@ impl Repository {
     /// A repository with what it has inherited.
     pub fn open(destination: &Arc<dyn Destination>, name: RepositoryName) -> Result<Repository, BackupError> {
         let mut repository = Repository::new(destination, name);
-        if destination.list(&format!("{name}/"))?.files.iter().any(|(file, _)| file == inherited::FILE) {
-            let path = format!("{name}/{}", inherited::FILE);
+        if destination.list(&format!("{name}/"))?.files.iter().any(|(file, _)| file == legacy::INHERITED) {
+            let path = format!("{name}/{}", legacy::INHERITED);
             let inherited = match destination.read_all(&path) {
                 // This file never expires, so a lifecycle rule archives it, and it outlives the key that encrypted it.
                 Err(error) if error.is_archived() || error.is_undecryptable() => None,
@@ -236,7 +244,7 @@ mod tests {
     fn a_list_of_inherited_backups_that_cannot_be_decrypted_blocks_nothing() {
         let name = RepositoryName { cluster: 1, branch: Some(Branch { lineage: 2, number: 1 }) };
         let storage = Memory::default();
-        storage.write(&format!("{name}/{}.age", inherited::FILE), b"ciphertext").unwrap();
+        storage.write(&format!("{name}/{}.age", legacy::INHERITED), b"ciphertext").unwrap();
         let without_key: Arc<dyn Destination> = Arc::new(Encrypted::new(Arc::new(storage), "", "").unwrap());
         let repository = Repository::open(&without_key, name).unwrap();
         assert_eq!(*repository.inherited, Inherited::default());

@@ -33,6 +33,17 @@ impl Expiry {
         spared: &[u64],
         now: u64,
     ) -> Result<usize, BackupError> {
+        self.apply_except(repository, &|name| name == newest, spared, now)
+    }
+
+    /// As [`Expiry::apply`]. The backups that are `needed` count for the rule, but stay.
+    pub fn apply_except(
+        &self,
+        repository: &Repository,
+        needed: &dyn Fn(&BackupName) -> bool,
+        spared: &[u64],
+        now: u64,
+    ) -> Result<usize, BackupError> {
         let mut backups = repository.backups()?;
         let is_own = |backup: &Backup| repository.owns(&backup.name) && !spared.contains(&backup.name.member);
         let is_of_kind = |backup: &Backup| backup.name.timeline.is_some() == self.scheduled;
@@ -47,7 +58,7 @@ impl Expiry {
             own.iter_mut().for_each(|backup| *backup = repository.measure(backup).unwrap_or(*backup));
         }
         let expired = self.rule.expired(&own, describe, now).into_iter().map(|backup| backup.name);
-        let expired: Vec<BackupName> = expired.filter(|name| name != newest).collect();
+        let expired: Vec<BackupName> = expired.filter(|name| !needed(name)).collect();
         expired.iter().try_for_each(|name| save::remove(repository, name))?;
         backups.good.retain(|backup| !expired.contains(&backup.name));
         if self.scheduled {
@@ -90,3 +101,6 @@ pub fn clean(repository: &Repository, backups: &Backups, member: Option<u64>, no
     };
     Ok(backups.unfinished.iter().filter(is_left).try_for_each(|(_, path)| repository.destination.remove(path))?)
 }
+
+#[cfg(test)]
+mod tests;

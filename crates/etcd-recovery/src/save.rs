@@ -66,6 +66,9 @@ fn write(
     if let Some(fingerprint) = &snapshot.last_change {
         receipt["last_change"] = fingerprint.as_str().into();
     }
+    if verified.omits_tenants {
+        receipt["omits_tenants"] = true.into();
+    }
     if let Some(token) = snapshot.token {
         receipt["token"] = json!(token);
     }
@@ -113,6 +116,11 @@ pub fn verify(repository: &Repository, backup: &Backup) -> Result<(), BackupErro
 /// The fingerprint of a backup's last revision, if its receipt has one.
 pub fn last_change(repository: &Repository, name: &BackupName) -> Option<String> {
     Some(noted(repository, name, "last_change")?.as_str()?.to_owned())
+}
+
+/// Whether a backup's receipt says that its cluster had other tenants. Releases before 0.1.4 do not record that.
+pub fn omits_tenants(repository: &Repository, name: &BackupName) -> bool {
+    noted(repository, name, "omits_tenants") == Some(true.into())
 }
 
 /// The token in the receipt of a tenant's backup. `None` if there is none, or if no later attempt could read it either.

@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use kontiki_backups::heads::OtherWriters;
 use kontiki_backups::retention::Retention;
-use kontiki_backups::scheduler::{Scheduler, Subject, Survey, Task};
+use kontiki_backups::scheduler::{Scheduler, Subject, Survey, Task, periods_of};
 use kontiki_store::standby::Mode;
 
 use crate::claim::Standing;
 use crate::error::BackupError;
+use crate::legacy::before_lineages::before_lineage;
 use crate::names::{BackupName, RepositoryName, Timeline};
 use crate::plan::Chain;
 use crate::progress::FAILING_MAX;
@@ -134,6 +135,15 @@ impl Subject for Member<'_> {
         Ok(Some((chosen, backup)))
     }
 
+    fn periods(&self, (chosen, _): &Self::Backup) -> String {
+        let member = self.shared.store.status().member_id;
+        periods_of(&chosen.repository.name.to_string(), self.shared.by_all.then_some(member))
+    }
+
+    fn oldest_ms(&self, (chosen, _): &Self::Backup) -> Result<Option<u64>, BackupError> {
+        Ok(chosen.repository.backups()?.oldest_scheduled_ms())
+    }
+
     fn expire(&self, rule: Retention, (chosen, newest): &Self::Backup) -> Result<(), BackupError> {
         if !self.holds(chosen)? {
             return Ok(()); // the next writer removes what has expired
@@ -181,9 +191,9 @@ impl Member<'_> {
         let now = self.shared.host.now();
         let tracker = &self.shared.progress.other_writer;
         match self.other_writers.borrow_mut().find(&**destination, &others, now) {
-            Some(directory) => {
+            Some(problem) => {
                 tracker.expect_by(now);
-                tracker.failed(BackupError::SecondWriter(directory));
+                tracker.failed(problem);
             }
             None => tracker.idle(),
         }
@@ -194,7 +204,7 @@ impl Member<'_> {
     fn watch(&self) -> Result<(), BackupError> {
         let shared = self.shared;
         let Some(lineage) = shared.lineage() else {
-            return self.list(&lineage::before_lineage(shared)?.0).map(drop);
+            return self.list(&before_lineage(shared)?.0).map(drop);
         };
         let destination = &shared.schedule.destination;
         let names = Repository::branches(destination, shared.store.status().cluster_id, lineage)?;
@@ -226,7 +236,7 @@ impl Member<'_> {
     }
 
     fn holds(&self, chosen: &Chosen) -> Result<bool, BackupError> {
-        let holds = chosen.standing()? == Standing::Held;
+        let holds = self.shared.standing(chosen)? == Standing::Held;
         self.shared.log.doubts_claim.fetch_or(!holds, Relaxed);
         Ok(holds)
     }

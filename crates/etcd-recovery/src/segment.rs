@@ -60,6 +60,9 @@ pub struct Record {
     /// False if the member did not see them, or was of a version that saved none.
     #[prost(bool, tag = "8")]
     pub has_all_notes: bool,
+    /// In the first record of a segment: the fingerprint of the revision before, if the member still had that.
+    #[prost(string, optional, tag = "9")]
+    follows: Option<String>,
 }
 
 /// A put, or a deletion if the version is zero.
@@ -114,6 +117,20 @@ impl Record {
         draft.fingerprint()
     }
 
+    /// The fingerprint that a revision has in this record's history, if the record says.
+    pub fn fingerprint_of(&self, revision: i64) -> Option<String> {
+        if self.revision == revision {
+            return self.is_revision().then(|| self.fingerprint());
+        }
+        self.follows.clone().filter(|_| self.revision - 1 == revision)
+    }
+
+    /// False if the records of a later segment show that they are from another history.
+    pub fn is_continued_by(&self, records: &[Record]) -> bool {
+        let expected = records.iter().find_map(|record| record.fingerprint_of(self.revision));
+        expected.is_none_or(|expected| expected == self.fingerprint())
+    }
+
     /// The form that a restore needs.
     pub fn recorded(self) -> RecordedRevision {
         let Record { revision, changes, leases, compacted, .. } = self;
@@ -127,10 +144,12 @@ impl Record {
     }
 }
 
-/// Writes consecutive records, of which there is at least one, with the notes on them.
+/// Writes consecutive records, of which there is at least one, with the notes on them. `follows` is the fingerprint of the
+/// revision before.
 pub fn write(
     repository: &Repository,
     timeline: Timeline,
+    mut follows: Option<String>,
     records: &[Encoded],
     found: Found,
 ) -> Result<SegmentName, BackupError> {
@@ -146,7 +165,8 @@ pub fn write(
     let mut file = begin_file(repository, &name);
     for record in records {
         let notes = std::iter::from_fn(|| notes.next_if(|note| note.revision <= record.revision)).collect();
-        let more = Record { notes, has_all_notes: record.revision > found.unknown_until, ..Record::default() };
+        let has_all_notes = record.revision > found.unknown_until;
+        let more = Record { notes, has_all_notes, follows: follows.take(), ..Record::default() };
         // In protobuf, the bytes of two messages together are one message with the fields of both.
         encode_key(RECORDS, WireType::LengthDelimited, file.buffer());
         encode_varint((record.size() + more.encoded_len()) as u64, file.buffer());

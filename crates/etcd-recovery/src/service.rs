@@ -4,14 +4,18 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use kontiki_backups::heads::Ownership;
 use kontiki_backups::scheduler::Schedule;
 use kontiki_backups::{Host, Interrupted, time};
 use kontiki_store::Store;
 use tokio::sync::mpsc;
 
 use crate::duties::Reporter;
+use crate::error::BackupError;
+use crate::repository::Repository;
 pub use crate::shared::BackupSettings;
-use crate::shared::BackupState;
+use crate::shared::{BackupState, TenantsCheck};
+use crate::tenants::Comparison;
 use crate::{recorder, schedule, tenants};
 
 /// How long a stopping member waits for its last changes to be saved, and for an unfinished backup to be removed.
@@ -30,7 +34,10 @@ impl BackupService {
         let schedule = &settings.schedule;
         store.backups().interval_ms.store(time::milliseconds(schedule.interval), Relaxed);
         let (alive, ended) = mpsc::channel(1);
-        let service = BackupService { shared: Arc::new(BackupState::new(host, settings, store)), ended };
+        let comparison = Arc::new(Comparison::default());
+        let tenants_check = Some(tenants_check(Arc::clone(&comparison)));
+        let shared = Arc::new(BackupState { tenants_check, ..BackupState::new(host, settings, store) });
+        let service = BackupService { shared, ended };
         store.report_backups_with(Box::new(Reporter::new(&service.shared)));
         let spawn = |name: &str, work: Box<dyn FnOnce() + Send>| {
             let alive = alive.clone();
@@ -44,7 +51,7 @@ impl BackupService {
         spawn("backup-changes", Box::new(move || recorder::run(&shared)))?;
         let shared = Arc::clone(&service.shared);
         spawn("backup", Box::new(move || schedule::run(&shared)))?;
-        for (name, work) in tenants::threads(service.shared.clone()) {
+        for (name, work) in tenants::threads(service.shared.clone(), comparison) {
             spawn(name, work)?;
         }
         tracing::info!(
@@ -77,6 +84,15 @@ impl BackupService {
     }
 }
 
+fn tenants_check(comparison: Arc<Comparison>) -> TenantsCheck {
+    Box::new(move |shared, repository| {
+        let tenants = shared.store.tenants().filter(|tenants| tenants.are_founded() && !comparison.is_done());
+        let Some(tenants) = tenants else { return Ok(()) };
+        let host = shared.host.wait(tenants.host())??;
+        host.map_or(Ok(()), |host| comparison.finish_for_default(shared, &host, repository))
+    })
+}
+
 impl Drop for BackupService {
     fn drop(&mut self) {
         self.shared.stopping.send_replace(true);
@@ -91,6 +107,23 @@ impl tenants::Member for BackupState {
 
     fn cluster(&self) -> Option<(u64, u64)> {
         Some((self.store.status().cluster_id, self.lineage()?))
+    }
+
+    fn default_branch(&self) -> Option<u32> {
+        Some(self.store.backups().branch.load(Relaxed)).filter(|number| *number > 0)
+    }
+
+    fn has_default_timelines(&self) -> bool {
+        self.store.has_timelines()
+    }
+
+    fn default_ownership(&self, repository: &Repository) -> Result<Ownership, BackupError> {
+        repository.heads().ownership(self)
+    }
+
+    fn take_default(&self, repository: &Repository) -> Result<Ownership, BackupError> {
+        self.host.wait(self.store.begin_timeline())?;
+        repository.heads().advance(self)
     }
 
     fn process(&self) -> &Host {

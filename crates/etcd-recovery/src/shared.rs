@@ -51,11 +51,20 @@ pub struct BackupState {
     pub log: Arc<ChangeLog>,
     /// The tenant whose store this is, unless it is the default tenant.
     pub tenant: Option<Arc<kontiki_store::tenants::Record>>,
+    /// For a tenant, says whether its directory still belongs to this cluster.
+    pub cluster_check: Option<ClusterCheck>,
+    /// For the default tenant, waits until the other tenants permit a file in a directory.
+    pub tenants_check: Option<TenantsCheck>,
     /// True when the member stops.
     pub stopping: watch::Sender<bool>,
     /// Only that of the default tenant is read.
     pub progress: Progress,
 }
+
+/// See [`BackupState::cluster_check`].
+pub type ClusterCheck = Box<dyn Fn() -> Result<bool, BackupError> + Send + Sync>;
+/// See [`BackupState::tenants_check`].
+pub type TenantsCheck = Box<dyn Fn(&BackupState, &Repository) -> Result<(), BackupError> + Send + Sync>;
 
 /// The part of a change log that is in memory. It does not refer to its store, so it does not keep a tenant open.
 pub struct ChangeLog {
@@ -94,17 +103,10 @@ pub struct Chosen {
     pub duty: Duty,
     /// The directory.
     pub repository: Repository,
-    /// The claim to it. There is none to the directory without a lineage, which clusters share.
+    /// The claim to it. The default tenant has none if it has timelines, or if its directory has no lineage.
     pub claim: Option<Claim>,
     /// The timeline.
     pub timeline: Timeline,
-}
-
-impl Chosen {
-    /// Looks if the member may still write there.
-    pub fn standing(&self) -> Result<Standing, BackupError> {
-        self.claim.map_or(Ok(Standing::Held), |claim| claim.standing(&self.repository))
-    }
 }
 
 impl BackupState {
@@ -116,6 +118,8 @@ impl BackupState {
             started_ms: host.time_of_day_ms(),
             log: Arc::new(ChangeLog::new(&host, TAIL_BYTES, usize::MAX)),
             tenant: None,
+            cluster_check: None,
+            tenants_check: None,
             stopping: watch::Sender::default(),
             progress: Progress::default(),
             host,
@@ -168,11 +172,30 @@ impl BackupState {
         Ok(self.host.wait(self.store.read_barrier())??)
     }
 
+    /// Looks if the member may still write to its directory.
+    pub fn standing(&self, chosen: &Chosen) -> Result<Standing, BackupError> {
+        let repository = &chosen.repository;
+        let claimed = chosen.claim.map(|claim| claim.standing(repository)).transpose()?;
+        // Clusters without a lineage share their directory, and every writer of a tenant leaves a claim.
+        if repository.name.branch.is_none() || self.tenant.is_some() || claimed.is_some_and(|it| it != Standing::Held) {
+            return Ok(claimed.unwrap_or(Standing::Held));
+        }
+        Ok(match repository.heads().ownership(self)? {
+            Ownership::Own => Standing::Held,
+            // Without a claim, the member has written a head, which has been removed.
+            Ownership::Unrecorded if claimed.is_some() => Standing::Held,
+            Ownership::Unrecorded | Ownership::Foreign => Standing::Replaced,
+        })
+    }
+
     /// Records in a directory that a file with the member's state follows. Call this after reading the file's content from the
     /// store. False if the directory has files of another history; the member then chooses again.
     pub fn may_add_to(&self, repository: &Repository) -> Result<bool, BackupError> {
+        self.tenants_check.as_ref().map_or(Ok(()), |check| check(self, repository))?;
         // Clusters without a lineage share their directory.
-        if repository.name.branch.is_none() || repository.heads().advance(self)? != Ownership::Foreign {
+        let is_own = repository.name.branch.is_none() || repository.heads().advance(self)? != Ownership::Foreign;
+        // After the head, so that a copy that takes over the cluster's settings later than this check finds that head.
+        if is_own && self.cluster_check.as_ref().map_or(Ok(true), |check| check())? {
             return Ok(true);
         }
         self.chosen().take_if(|chosen| chosen.repository.name == repository.name);

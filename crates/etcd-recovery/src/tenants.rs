@@ -1,9 +1,10 @@
 //! The backups of tenants. Each has a directory `tenants/NAME`, which looks like the destination of a cluster. The leader
 //! of a tenant takes its scheduled backups, one tenant after the other.
 //!
-//! - [`directories`] keeps the files of a cluster apart from those of its copies.
+//! - [`directories`] keeps the files of a cluster apart from those of its copies, and [`comparison`] does so after a start.
 //! - [`change_logs`] saves the changes between the backups, for as long as a tenant is open.
-//! - [`settings_writer`] saves the list of tenants with their [`settings`].
+//! - [`settings_writer`] saves the list of tenants with their [`settings`], and [`manual`] does so for a command,
+//!   whose backups form [`manual_sets`].
 //! - For a restore, [`choice`] finds a tenant's backup, and [`restore`] adds the changes and the settings.
 //! - [`omissions`] finds the tenants that a restore of all tenants would miss.
 
@@ -13,9 +14,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_backups::retention::Retention;
-use kontiki_backups::scheduler::{Schedule, Scheduler, Subject, Survey, Task};
+use kontiki_backups::scheduler::{Schedule, Scheduler, Subject, Survey, Task, periods_of};
 use kontiki_code_size::CollectTree;
-use kontiki_store::tenants::{Host, Record, State};
+use kontiki_store::tenants::{ClusterBranch, Host, Record, State};
 
 use crate::bug::{self, planted};
 use crate::error::BackupError;
@@ -27,21 +28,28 @@ use crate::save::{self, Snapshot};
 
 mod change_logs;
 mod choice;
+mod cluster_branch;
+mod comparison;
 mod directories;
+pub mod legacy;
+pub mod manual;
+pub mod manual_sets;
 mod member;
 mod monitored;
 pub mod omissions;
 pub mod restore;
 pub mod revisions;
 pub mod settings;
+mod settings_saving;
 mod settings_writer;
 #[cfg(test)]
 mod tests;
 
 use change_logs::{Activity, ChangeLogs};
 pub use choice::{Candidate, ChoiceError, Origin, Owner, TenantBackups};
-pub use directories::directory;
+pub use comparison::Comparison;
 use directories::{Directories, Selected};
+pub use directories::{branch_name, directory};
 pub use member::Member;
 
 /// How often the member goes through its tenants.
@@ -54,18 +62,18 @@ pub type Thread = (&'static str, Box<dyn FnOnce() + Send>);
 
 /// The threads that back up the tenants of a member. They are separate, so that a large backup delays neither the
 /// change logs nor the settings.
-pub fn threads(member: Arc<dyn Member>) -> [Thread; 3] {
-    let logs = Arc::new(ChangeLogs::new(Arc::clone(&member)));
+pub fn threads(member: Arc<dyn Member>, comparison: Arc<Comparison>) -> [Thread; 3] {
+    let logs = Arc::new(ChangeLogs::new(Arc::clone(&member), Arc::clone(&comparison)));
     let of_backups = Arc::clone(&logs);
     [
         ("backup-tenants", Box::new(move || run(&*of_backups.member, &of_backups))),
         ("backup-tenant-logs", Box::new(move || logs.run())),
-        ("backup-settings", Box::new(move || settings_writer::run(&*member))),
+        ("backup-settings", Box::new(move || settings_writer::run(&*member, &comparison))),
     ]
 }
 
 /// `None` unless this member takes the tenant's backups. The scheduler looks at the destination whenever this changes.
-type Role = Option<Activity>;
+type Role = Option<(Activity, Option<ClusterBranch>)>;
 
 #[derive(Clone, Copy)]
 struct Saved {
@@ -191,14 +199,14 @@ impl Subject for Tenant<'_> {
     type Role = Role;
 
     fn role(&self) -> Role {
-        self.is_responsible().then(|| self.logs.activity(self.record.id))
+        self.is_responsible().then(|| (self.logs.activity(self.record.id), self.directories().cluster_branch()))
     }
 
     fn survey(&self) -> Result<Survey<Backup>, BackupError> {
         if !self.is_responsible() {
             return Ok(Survey::Standby);
         }
-        if self.is_revived.get() {
+        if self.is_revived.get() || self.directories().is_of_other_branch() {
             return Ok(Survey::NoBackup);
         }
         let revision = self.host.replica(self.record.id).revision;
@@ -241,6 +249,7 @@ impl Subject for Tenant<'_> {
         if open.store().mode() == kontiki_store::standby::Mode::Copying {
             return Ok(None);
         }
+        self.logs.comparison.finish(member, self.host)?;
         let state = self.directories().state(open.store(), None);
         let Some(Selected { repository, token, past }) = self.directories().select(&state)? else { return Ok(None) };
         // Backups matter most when the members' disks are full, and the tenant directory accepts no writes then.
@@ -275,6 +284,15 @@ impl Subject for Tenant<'_> {
         let file = save::shown(&repository, &backup.name);
         tracing::debug!(file, revision = header.revision, "saved and verified a backup");
         Ok(Some(backup))
+    }
+
+    fn periods(&self, _: &Backup) -> String {
+        let path = format!("{}/{}", directory(&self.record.name), self.directories().current().name);
+        periods_of(&path, self.member.by_all().then(|| self.member.id()))
+    }
+
+    fn oldest_ms(&self, _: &Backup) -> Result<Option<u64>, BackupError> {
+        Ok(self.directories().current().backups()?.oldest_scheduled_ms())
     }
 
     fn expire(&self, rule: Retention, newest: &Backup) -> Result<(), BackupError> {

@@ -32,8 +32,7 @@ pub fn with_notice<T>(response: tonic::Response<T>) -> tonic::Response<T> {
 pub fn warn_of_missing_tenants() {
     eprintln!(
         "WARNING: this snapshot contains only the default tenant. The cluster's other tenants are not included. Save \
-         each of them with `kontiki snapshot save --tenant NAME`, or enable scheduled backups with --backup-to and \
-         restore them with `kontiki tenant restore --all`"
+         each of them with `kontiki snapshot save --tenant NAME`, or the whole cluster with `kontiki backup now --all`"
     );
 }
 

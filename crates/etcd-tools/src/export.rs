@@ -12,6 +12,7 @@ use kontiki_cli::pipes::{is_stream, with_plain_file};
 use kontiki_etcd_client::Context;
 use kontiki_etcd_client::settings::Settings;
 use kontiki_etcd_files::{Database, Error as FileError};
+use kontiki_etcd_recovery::standby::marker_for_export;
 use kontiki_kv::Kv;
 use kontiki_kv::standby::Phase;
 use kontiki_store::SnapshotOrigin;
@@ -72,7 +73,7 @@ fn export(ExportArgs { file: path, data_dir, snapshot, settings }: ExportArgs) -
             .map(|()| received.path().to_owned())?,
         (None, None) => fetch(settings, received.file(), dir).map(|()| received.path().to_owned())?,
     };
-    let (state, origin) = with_plain_file(&source, dir, |plain| {
+    let (state, header) = with_plain_file(&source, dir, |plain| {
         refuse_ranges_backup(plain)?;
         if Database::is_one(plain) {
             return Err(Failure::error(
@@ -93,14 +94,21 @@ fn export(ExportArgs { file: path, data_dir, snapshot, settings }: ExportArgs) -
     if is_of_file && kontiki_store::tenants::has_tenants(&state.opaque()) {
         crate::download::warn_of_missing_tenants();
     }
-    let bytes = write(&state, &path, dir)?;
+    let marker = state.reader().standby().and_then(|record| marker_for_export(header.cluster_id, &record));
+    let bytes = write(&state, marker.as_deref(), &path, dir)?;
     let mut text = format!(
         "Exported revision {} to {} ({}). Restore it with `etcdutl snapshot restore`\n",
         state.revision(),
         path.display(),
         gotext::size(bytes)
     );
-    text += match origin {
+    if let Some(marker) = marker {
+        text += &format!(
+            "The export has the role {marker}, which keeps standbys from taking over from the restored etcd. If that etcd \
+             replaces this store, delete the role\n"
+        );
+    }
+    text += match header.origin {
         SnapshotOrigin::Confirmed => "",
         SnapshotOrigin::Alone => "WARNING: the member had no leader, so other members may have more recent writes\n",
         SnapshotOrigin::Checkpoint => {
@@ -130,10 +138,10 @@ fn fetch(mut settings: Settings, file: &File, dir: &Path) -> Result<(), Failure>
 }
 
 /// Writes the file under a temporary name, and renames it when it is durable.
-fn write(state: &Kv, path: &Path, dir: &Path) -> Result<u64, Error> {
+fn write(state: &Kv, marker: Option<&str>, path: &Path, dir: &Path) -> Result<u64, Error> {
     let io = FileError::io("write", path);
     let part = tempfile::Builder::new().prefix("export-").suffix(".part").tempfile_in(dir).map_err(&io)?;
-    let bytes = save::save(&state.reader(), part.as_file(), path)?;
+    let bytes = save::save(&state.reader(), marker, part.as_file(), path)?;
     part.as_file().sync_all().map_err(&io)?;
     part.persist(path).map_err(|failed| io(failed.error))?;
     File::open(dir).and_then(|dir| dir.sync_all()).map_err(&io)?;

@@ -20,6 +20,7 @@ mod new_member;
 mod password;
 pub mod recover;
 mod remote;
+mod remote_store;
 mod restore_target;
 mod runtime;
 mod scope;

@@ -167,9 +167,9 @@ pub fn report(restored: &Restored, options: &RestoreOptions) -> String {
 /// because scripts read the report.
 pub fn warn_of_restore_without_tenants(destination: Option<&str>) {
     eprintln!(
-        "WARNING: only the default tenant was restored. The cluster's other tenants are not included. When the new \
-         cluster is running, restore them with `kontiki tenant restore --all --from {}`, or one at a time with \
-         `kontiki tenant restore NAME --snapshot FILE`",
+        "WARNING: only the default tenant was restored. The cluster's other tenants are not included. Use `kontiki \
+         backup restore --all` instead, or restore them when the new cluster is running: with `kontiki tenant restore \
+         --all --from {}`, or one at a time with `kontiki tenant restore NAME --snapshot FILE`",
         destination.unwrap_or("DESTINATION")
     );
 }

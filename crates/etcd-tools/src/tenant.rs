@@ -1,10 +1,10 @@
 //! `kontiki tenant`: creates, shows, changes, deletes and restores tenants.
 
-mod backups;
+pub(crate) mod backups;
 mod live_source;
-mod omissions;
+pub(crate) mod omissions;
 mod restore;
-mod restore_all;
+pub(crate) mod restore_all;
 
 use std::collections::BTreeSet;
 use std::process::ExitCode;

@@ -5,12 +5,12 @@ use std::path::Path;
 use kontiki_cli::progress::Progress;
 use kontiki_etcd_files::Error as FileError;
 use kontiki_kv::{Kv, KvError, Options, SnapshotSink};
-use kontiki_store::{SnapshotError, SnapshotFile, SnapshotOrigin};
+use kontiki_store::{SnapshotError, SnapshotFile, SnapshotHeader};
 
 use crate::etcd::{Error, backend, temporary_file};
 
 /// The state of a snapshot file. It is kept in `dir`.
-pub fn unpack(path: &Path, dir: &Path) -> Result<(Kv, SnapshotOrigin), Error> {
+pub fn unpack(path: &Path, dir: &Path) -> Result<(Kv, SnapshotHeader), Error> {
     let progress = Progress::of_bytes("reading", 2 * path.metadata().map_or(0, |found| found.len()));
     let snapshot = SnapshotFile::open(path, true, &mut |bytes| progress.advance(bytes))?;
     let file = temporary_file(dir)?;
@@ -26,5 +26,5 @@ pub fn unpack(path: &Path, dir: &Path) -> Result<(Kv, SnapshotOrigin), Error> {
         })
     })?;
     sink.finish()?;
-    Ok((Kv::open(backend(file, dir)?, Options::default())?, snapshot.header().origin))
+    Ok((Kv::open(backend(file, dir)?, Options::default())?, *snapshot.header()))
 }

@@ -76,6 +76,24 @@ impl Duty {
     }
 }
 
+/// Part of the cause if the backups are on time, but share their destination with a copy of the cluster. Members report
+/// causes as text.
+pub const SECOND_WRITER: &str = "another copy of this cluster writes backups to";
+
+/// The time that a process gets after taking over a duty, if its attempts fail.
+const FAILING_TAKEOVER_MAX: Duration = Duration::from_secs(10);
+
+/// The deadline of a process that has taken over a duty at `since`, and normally has `allowance` to do work that became
+/// `due` at some time, or at time zero if it cannot tell.
+///
+/// A takeover restarts the clock, because the process needs time to catch up. If its attempts fail, it gets only a few
+/// seconds. Otherwise regular leader changes or restarts would hide a failure for ever.
+#[must_use]
+pub fn deadline_after_takeover(due: Duration, since: Duration, allowance: Duration, is_failing: bool) -> Duration {
+    let for_takeover = if is_failing { allowance.min(FAILING_TAKEOVER_MAX) } else { allowance };
+    due.saturating_add(allowance).max(since.saturating_add(for_takeover))
+}
+
 /// When the next progress is due, relative to now.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Due {
@@ -153,6 +171,9 @@ impl Status {
     pub fn complaint(&self, duty: Duty) -> Option<String> {
         let Due::Overdue(late) = self.due else { return None };
         let cause = self.cause.as_deref().unwrap_or("its task has reported neither progress nor an error");
+        if cause.contains(SECOND_WRITER) {
+            return Some(cause.to_owned());
+        }
         Some(format!("{} is overdue by {}: {cause}", duty.title(), span(late.as_secs_f64().ceil())))
     }
 }
@@ -191,6 +212,16 @@ mod tests {
         assert_eq!(Status::most_urgent([None, Some(300), Some(200)].map(due_at)), Some(due_at(Some(200))));
         assert_eq!(Status::most_urgent([Some(90), Some(10), Some(101)].map(due_at)), Some(due_at(Some(10))));
         assert_eq!(Status::most_urgent([]), None);
+    }
+
+    #[test]
+    fn a_takeover_postpones_the_deadline_only_briefly_while_attempts_fail() {
+        let deadline = |due, is_failing| {
+            let [due, since, allowance] = [due, 1_000, 60].map(Duration::from_secs);
+            deadline_after_takeover(due, since, allowance, is_failing).as_secs()
+        };
+        assert_eq!([deadline(0, false), deadline(0, true)], [1_060, 1_010]);
+        assert_eq!([deadline(990, true), deadline(2_000, true)], [1_050, 2_060]);
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Users and roles with `kontiki ctl`, and their import.
 
-use crate::support::{Cluster, run};
+use crate::support::{Cluster, Process, kontiki, run, until};
 
 /// Runs `kontiki ctl`, and returns the exit code, and the output or the errors.
 fn ctl(cluster: &Cluster, line: &str) -> (i32, String) {
@@ -33,6 +33,26 @@ async fn with_users() -> Cluster {
         assert_eq!(ctl(&cluster, line), (0, expected.to_string()), "{line}");
     }
     cluster
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_watch_survives_other_changes_of_roles_but_not_the_loss_of_its_permission() {
+    let cluster = with_users().await;
+    let log = cluster.directory().join("watch");
+    let endpoint = format!("--endpoints={}", cluster.client_url(0));
+    let words = ["ctl", &endpoint, "--user=alice:alicepw", "watch", "boat/name", "--rev=1"];
+    let mut watch = Process::with_log(kontiki().args(words), &log);
+    let seen = || std::fs::read_to_string(&log).unwrap();
+    let as_root = |line: &str| assert_eq!(ctl(&cluster, &format!("--user=root:rootpw {line}")).0, 0, "{line}");
+    until("the watch is open", || seen().contains("Fram"));
+    as_root("role add other");
+    as_root("put boat/name Maud");
+    until("the watch goes on", || seen().contains("Maud"));
+
+    as_root("user revoke-role alice sailor");
+    as_root("put boat/name Belgica");
+    assert!(!watch.ended().success());
+    assert!(!seen().contains("Belgica"), "{}", seen());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -97,6 +97,28 @@ async fn a_broken_destination_stalls_backups_and_the_change_log() {
 }
 
 #[tokio::test]
+async fn a_takeover_does_not_hide_a_broken_destination() {
+    let mut cluster = with_backups().await;
+    cluster.wait_logged(0, "saved and verified a backup").await;
+    cluster.kill(0);
+    let backups = cluster.directory().join("backups");
+    std::fs::remove_dir_all(&backups).unwrap();
+    std::fs::write(&backups, "").unwrap();
+    cluster.start_all().await;
+
+    // A member whose attempts have not failed gets more than 30 seconds.
+    let started = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs_f64();
+    wait_for(async || {
+        let page = http_get(cluster.client_port(0), "/metrics").await.unwrap();
+        let sample = "kontiki_duty_due_timestamp_seconds{duty=\"change-log\"} ";
+        let due = page.lines().find_map(|line| line.strip_prefix(sample)?.parse::<f64>().ok());
+        due.filter(|due| *due < started + 20.0).ok_or(format!("due at {due:?}, started at {started}"))
+    })
+    .await;
+    becomes_overdue(&cluster, "change-log", 10, "directory").await;
+}
+
+#[tokio::test]
 async fn the_stalled_backups_of_one_tenant_are_named_but_not_shown_to_other_tenants() {
     let cluster = with_backups().await;
     let blocked = cluster.directory().join("backups/tenants/shop");

@@ -193,6 +193,8 @@ async fn a_straggler_comes_back_by_snapshot_and_log() {
     let straggler = (cluster.wait_leader().await + 1) % 3;
     let member = (straggler + 1) % 3;
     cluster.kill(straggler);
+    // The leader keeps its log for a follower that has answered within the last election timeouts.
+    sleep(Duration::from_secs(3)).await;
     let keys = effort::size(20_000, 200_000);
     let width = (80_000_000 / keys) as usize;
     load(&cluster, member, keys, keys, width, false).await;

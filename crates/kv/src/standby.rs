@@ -8,13 +8,14 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::apply::auth::Proposer;
-pub use crate::apply::standby::{StandbyOutcome, TEXT_BYTES_MAX, UNKNOWN_TTL};
-use crate::apply::state::STANDBY_ROW;
+pub use crate::apply::standby::{Candidate, StandbyOutcome, TEXT_BYTES_MAX, UNKNOWN_TTL};
+use crate::apply::state::{SOURCE_PLACE_ROW, STANDBY_ROW};
 use crate::error::KvError;
 use crate::kv::{Batch, Kv};
 use crate::reader::Reader;
 pub use crate::request::standby::{
-    Action, Comparison, Fence, Peer, Phase, Record, Refusal, Replay, Report, Revision, Role, StandbyCommand,
+    Action, Comparison, EncodedPlace, Fence, Peer, Phase, Record, Refusal, Replay, Report, Revision, Role,
+    StandbyCommand, Takeover,
 };
 use crate::request::standby::{decode, encode};
 use crate::request::{Accounts, KeyRange, KeyValue};
@@ -36,6 +37,12 @@ pub enum Request {
     Lease { id: i64 },
     /// Reads the users, with the hashes of their passwords, and the roles.
     Accounts,
+    /// Lifts the fence whose alarm has this member ID, even if the store is sealed. The response is that of `Apply`.
+    Unseal { member: u64 },
+    /// Reads the place of its source that a standby has recorded.
+    SourcePlace,
+    /// Reads the store's own place, unless it is not known to descend from this one.
+    PlaceAfter(Option<EncodedPlace>),
 }
 
 /// The response to the [`Request`] of the same name.
@@ -48,6 +55,7 @@ pub enum Response {
     Leases { leases: Vec<(i64, i64)>, more: bool },
     Lease(Option<i64>),
     Accounts(Accounts),
+    Place(Option<EncodedPlace>),
 }
 
 /// A store, as a follower needs to know it.
@@ -134,6 +142,7 @@ impl Kv {
         let mut state = self.state.write();
         if state.standby.take().is_some() {
             state.write_row(Table::Cluster, STANDBY_ROW, None);
+            state.write_row(Table::Cluster, SOURCE_PLACE_ROW, None);
         }
     }
 }
@@ -144,6 +153,14 @@ impl Reader {
     #[must_use]
     pub fn standby(&self) -> Option<Arc<Record>> {
         self.state.read().standby.clone()
+    }
+
+    /// See [`Request::SourcePlace`].
+    ///
+    /// # Errors
+    /// If the state file cannot be read.
+    pub fn source_place(&self) -> Result<Option<EncodedPlace>, KvError> {
+        self.state.read().source_place()
     }
 
     /// The fences that cutovers have raised on this store.

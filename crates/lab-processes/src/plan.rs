@@ -4,6 +4,7 @@
 use std::hash::{BuildHasher as _, RandomState};
 use std::io;
 use std::net::TcpListener;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -14,6 +15,9 @@ use super::error::DemoError;
 /// The usual port for clients.
 const CUSTOMARY: u16 = 2379;
 const MEMBERS: usize = 3;
+const MEMBER_PORTS: Range<u16> = 20_000..32_000;
+/// The ports of a member that has not started look free, so those of its links come from another range.
+const LINK_PORTS: Range<u16> = 12_000..20_000;
 /// Longest wait for the ports of a demo that has just ended.
 const FREE_TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -170,17 +174,16 @@ fn until_free(assignments: &[MemberPorts]) {
 
 /// Consecutive ports from a random one on, which the system does not give to outgoing connections. So a member that was
 /// stopped finds its port free when it starts again.
-fn quiet_ports() -> impl Iterator<Item = u16> {
-    const FIRST: u16 = 20_000;
-    const COUNT: u16 = 12_000;
+fn quiet_ports(range: Range<u16>) -> impl Iterator<Item = u16> {
     const ATTEMPTS: u16 = 100;
-    let start = RandomState::new().hash_one(()) % u64::from(COUNT);
-    (0..ATTEMPTS).map(move |number| FIRST + (start as u16 + number) % COUNT)
+    let count = range.end - range.start;
+    let start = RandomState::new().hash_one(()) % u64::from(count);
+    (0..ATTEMPTS).map(move |number| range.start + (start as u16 + number) % count)
 }
 
 /// A free port for the end of a member's connection to the demo.
 pub fn free_port() -> Result<u16, DemoError> {
-    Ports::default().near(None)
+    Ports::default().any(LINK_PORTS)
 }
 
 /// Chosen ports. They stay open until all are chosen, so that none is chosen twice.
@@ -197,8 +200,12 @@ impl Ports {
 
     /// This port, or any free one if it is taken.
     fn near(&mut self, port: Option<u16>) -> Result<u16, DemoError> {
-        let chosen = port.and_then(|port| self.take(port).ok());
-        let chosen = chosen.or_else(|| quiet_ports().find_map(|port| self.take(port).ok()));
+        port.and_then(|port| self.take(port).ok()).map_or_else(|| self.any(MEMBER_PORTS), Ok)
+    }
+
+    /// A free port, from this range if possible.
+    fn any(&mut self, range: Range<u16>) -> Result<u16, DemoError> {
+        let chosen = quiet_ports(range).find_map(|port| self.take(port).ok());
         chosen.map_or_else(|| self.take(0), Ok).map_err(DemoError::NoPort)
     }
 

@@ -11,6 +11,8 @@ const NOTICE_MAX: Duration = Duration::from_secs(14 * 86_400);
 /// Short-lived certificates are renewed automatically, usually after two thirds of their lifetime. They become overdue
 /// only in its last tenth.
 const NOTICE_DIVISOR: u32 = 10;
+/// The files of a rotation do not fit together until all of them have been replaced.
+const RELOAD_GRACE: Duration = Duration::from_secs(60);
 
 /// The status of the certificate that must be renewed first. `now` is the time since 1970. `None` without TLS.
 #[must_use]
@@ -36,6 +38,8 @@ fn status(certificate: &CertificateInUse, now: Duration) -> Status {
     let mut cause = format!("the certificate {} in {} (--{flag}) {state}", validity.name, file.display());
     if let Some(error) = &certificate.reload_error {
         cause += &format!(". The TLS files have changed, but cannot be loaded: {error}");
+        // The new files may revoke a certificate that is still being accepted.
+        deadline = deadline.min(time(certificate.changed_at) + RELOAD_GRACE);
     }
     Status::at(now, Some(start), Some(deadline)).because(cause)
 }

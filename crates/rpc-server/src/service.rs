@@ -26,6 +26,8 @@ pub struct Arrival {
     pub certificate_not_before: Option<i64>,
     /// The host name that the client has asked for in its TLS handshake.
     pub server_name: Option<Box<str>>,
+    /// When the handshake ended.
+    pub at: std::time::Instant,
     /// Accounts for the connection's streams, once the service has named a pool.
     pub streams: Arc<StreamTable>,
 }

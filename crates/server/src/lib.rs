@@ -57,7 +57,9 @@ pub use methods::calls;
 pub use metrics::registry::{MetricFamily, MetricKind, metric_families};
 pub use options::{Console, Feature, ServerOptions, Versions};
 pub use serve::{IdentityOptions, ServeError, TenantOptions, serve, serve_with_tenant_ports, serve_with_tenants};
-pub use services::snapshot::{BACKUP_BRANCH_HEADER, HISTORY_HEADER, TENANTS_HEADER, TIMELINES_HEADER};
+pub use services::snapshot::{
+    BACKUP_BRANCH_HEADER, BACKUP_OF_HEADER, HISTORY_HEADER, SETTINGS_NONCE_HEADER, TENANTS_HEADER, TIMELINES_HEADER,
+};
 pub use tenant_names::is_tenant_certificate;
 pub use traces::{Span, Traces};
 #[cfg(feature = "console")]

@@ -4,6 +4,7 @@
 //! certificate that the other tenant admits.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use http::{Request, Uri, header};
 use kontiki_rpc_server::Arrival;
@@ -27,6 +28,7 @@ pub(crate) struct Selection {
     port: Option<u64>,
     /// None if the client may use every tenant.
     certificate: Option<Certificate>,
+    connected: Instant,
     /// Tenants in host names and in the path.
     names: Vec<String>,
     way: Way,
@@ -66,7 +68,7 @@ impl Selection {
             .map(|(_, name)| name.to_ascii_lowercase())
             .chain(path.map(|(name, _)| name.to_owned()));
         let lane = Lane::of_path(path.map_or(request.uri().path(), |(_, rest)| rest));
-        let selection = Selection { port, certificate, names: names.collect(), way, lane };
+        let selection = Selection { port, certificate, connected: arrival.at, names: names.collect(), way, lane };
         let mut uri = request.uri().clone().into_parts();
         if let Some((_, rest)) = path {
             uri.path_and_query = rest.parse().ok();
@@ -94,6 +96,9 @@ impl Selection {
                 None => None,
             };
             let host = host.ok_or_else(|| self.without_tenants())?;
+            if self.certificate.is_some() {
+                default.directory_check.confirm(&host, self.connected).await.map_err(errors::tenant)?;
+            }
             let memory = charge(self.record(&host).await?.id)?;
             let tenant = loop {
                 let record = self.record(&host).await?;

@@ -77,11 +77,8 @@ pub enum BackupError {
     NewTimeline,
     #[error("another copy of this cluster has just written to {0}")]
     OtherWriter(String),
-    #[error(
-        "another copy of this cluster, such as a clone or the stores that a forced recovery has left behind, writes \
-         backups to {0}. Stop it, or change its --backup-to"
-    )]
-    SecondWriter(String),
+    #[error(transparent)]
+    SecondWriter(kontiki_backups::heads::SecondWriter),
     #[error("cannot record the backup in the placement service: {0}")]
     NotRecorded(Error),
     #[error("this store is no longer the leader of the placement service")]

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::future::{LocalBoxFuture, join_all};
 use kontiki_backups::Host;
 use kontiki_code_size::CollectTree;
-use kontiki_shards::rescue::{Patience, Plan, Step, Survey, plan, plan_with};
+use kontiki_shards::rescue::{Patience, Plan, Step, Survey, plan, plan_with, take_rivals};
 use kontiki_shards::{
     Client, Error, Placement, RangeId, Request, Response, Span, Steer, StoreId, StoreInfo, StoreState,
 };
@@ -43,8 +43,10 @@ pub enum RecoveryError {
     Refused { store: StoreId, reason: String },
     #[error("store {0} is responding, so it is not lost: remove it from the list of lost stores")]
     NotLost(StoreId),
-    #[error("store {0} is responding, so it is not lost, but an earlier recovery has not finished")]
+    #[error("store {0} is responding, but an earlier recovery, which has not finished, has replaced some of its data")]
     RespondsDuringRecovery(StoreId),
+    #[error("store {0} has returned during the recovery")]
+    ReturnedMeanwhile(StoreId),
     #[error("store {store} is not lost: this command cannot reach it, but store {peer} is connected to it")]
     StillConnected { store: StoreId, peer: StoreId },
     #[error("store {store} is not responding: {cause}")]
@@ -72,10 +74,12 @@ impl RecoveryError {
                 "If access control is enabled, use a certificate with the `steer` permission. If the store runs an \
                  earlier release, upgrade it.",
             ),
-            RecoveryError::RespondsDuringRecovery(_) => Some(
-                "If the earlier run declared this store lost too, stop it, keep a copy of its data directory, and run \
-                 the same command again. Otherwise remove it from the list of lost stores.",
-            ),
+            RecoveryError::RespondsDuringRecovery(_) => {
+                Some("Stop that store, keep a copy of its data directory, and run the same command again.")
+            }
+            RecoveryError::ReturnedMeanwhile(_) => {
+                Some("Run the same command without --accept-loss to see what finishing the recovery would lose now.")
+            }
             RecoveryError::StillConnected { .. } => Some(
                 "Remove it from the list of lost stores, and run this command from a machine that can reach it. If its \
                  machine has just failed, try again in half a minute.",
@@ -109,6 +113,8 @@ pub enum Loss {
     LatestWrites { range: RangeId, span: Span, store: StoreId, last: u64 },
     /// The writes since an outdated replica last had these keys.
     Outdated { source: RangeId, span: Span, store: StoreId },
+    /// The replica of a forced range on a lost store that has returned, with the writes that it may have accepted since.
+    Rival { range: RangeId, span: Span, store: StoreId },
     /// These keys with all their values.
     Keys(Span),
 }
@@ -140,6 +146,12 @@ impl Loss {
         losses
     }
 
+    fn of_rivals(surveys: &[Survey], rivals: &[(StoreId, RangeId)]) -> Vec<Loss> {
+        let loss =
+            |&(store, range): &(StoreId, RangeId)| Some(Loss::Rival { range, span: span_of(surveys, range)?, store });
+        rivals.iter().filter_map(loss).collect()
+    }
+
     /// The losses of a plan that belong to none of its steps.
     fn of_frozen_ranges(plan: &Plan) -> impl Iterator<Item = Loss> {
         plan.outdated.iter().map(|(store, range)| Loss::Outdated {
@@ -153,7 +165,10 @@ impl Loss {
     pub fn span(&self) -> Option<&Span> {
         match self {
             Loss::Decisions { .. } => None,
-            Loss::LatestWrites { span, .. } | Loss::Outdated { span, .. } | Loss::Keys(span) => Some(span),
+            Loss::LatestWrites { span, .. }
+            | Loss::Outdated { span, .. }
+            | Loss::Rival { span, .. }
+            | Loss::Keys(span) => Some(span),
         }
     }
 }
@@ -178,6 +193,15 @@ pub struct Retirement {
     pub undrained: Vec<StoreId>,
     /// Lost stores that ranges still name. They are draining, and can be removed once new stores have replaced them.
     pub draining: Vec<StoreId>,
+}
+
+/// What the stores have answered.
+struct Answers {
+    surveys: Vec<Survey>,
+    /// The lost stores, without those that have returned since an earlier run was interrupted.
+    lost: BTreeSet<StoreId>,
+    /// The replicas that those must remove first. They are not in the surveys.
+    rivals: Vec<(StoreId, RangeId)>,
 }
 
 /// Follows the first stage of the plans. Clients keep changing the ranges that work, so a different plan alone is no progress.
@@ -216,26 +240,27 @@ pub struct Recovery<'a> {
 impl Recovery<'_> {
     /// What [`Recovery::carry_out`] may lose. A replica's log can still bring keys to light that this counts as lost.
     pub async fn forecast(&self) -> Result<Vec<Loss>, RecoveryError> {
-        let surveys = self.surveys().await?;
+        let Answers { surveys, lost, rivals } = self.surveys().await?;
         let exists = |store: StoreId| self.knows(store) || members(&surveys).any(|(member, _)| member == store);
         if let Some(store) = self.lost.iter().copied().find(|store| !exists(*store)) {
             return Err(RecoveryError::NoSuchStore(store));
         }
-        self.check_disconnected(&surveys).await?;
-        let plan = plan(&surveys, self.lost);
+        self.check_disconnected(&surveys, &lost).await?;
+        let plan = plan(&surveys, &lost);
         let of_steps = plan.stages.iter().flatten().filter_map(|(store, step)| Loss::of(&surveys, *store, step));
         let mut losses = Vec::new();
         announce(&mut losses, Loss::of_forced_ranges(&surveys));
+        announce(&mut losses, Loss::of_rivals(&surveys, &rivals));
         announce(&mut losses, of_steps.chain(Loss::of_frozen_ranges(&plan)));
         Ok(losses)
     }
 
     /// A store that does not answer here may be unreachable only from this machine, so the survivors must miss it too.
-    async fn check_disconnected(&self, surveys: &[Survey]) -> Result<(), RecoveryError> {
+    async fn check_disconnected(&self, surveys: &[Survey], lost: &BTreeSet<StoreId>) -> Result<(), RecoveryError> {
         let answers = join_all(surveys.iter().map(|survey| self.stores.peers_of(survey.store))).await;
         for (survey, answer) in surveys.iter().zip(answers) {
             let peers = answer.map_err(|cause| RecoveryError::Silent { store: survey.store, cause })?;
-            if let Some(store) = peers.into_iter().find(|peer| self.lost.contains(peer)) {
+            if let Some(store) = peers.into_iter().find(|peer| lost.contains(peer)) {
                 return Err(RecoveryError::StillConnected { store, peer: survey.store });
             }
         }
@@ -243,25 +268,37 @@ impl Recovery<'_> {
     }
 
     /// Recovers the ranges and placement. Each loss is added before its step is taken, so `losses` is complete also after an error.
-    pub async fn carry_out(&self, losses: &mut Vec<Loss>) -> Result<(), RecoveryError> {
+    /// Returns the stores that are still lost.
+    pub async fn carry_out(&self, losses: &mut Vec<Loss>) -> Result<BTreeSet<StoreId>, RecoveryError> {
+        let mut lost_at_first = None;
         let mut before = Plan::default();
         let mut unchanged_since = self.host.now();
         let mut trouble = None;
         let mut needs_conclusion = false;
         let mut waiting = Waiting { fewest: usize::MAX, since: self.host.now() };
         loop {
-            let surveys = self.surveys().await?;
+            let Answers { surveys, lost, rivals } = self.surveys().await?;
+            // The operator has not seen what the return of another store would cost.
+            if let Some(store) = lost_at_first.get_or_insert_with(|| lost.clone()).difference(&lost).next() {
+                return Err(RecoveryError::ReturnedMeanwhile(*store));
+            }
             announce(losses, Loss::of_forced_ranges(&surveys));
+            announce(losses, Loss::of_rivals(&surveys, &rivals));
             // An earlier run may have been interrupted just before its conclusion.
             needs_conclusion |= surveys.iter().any(|survey| !survey.forced.is_empty());
-            let now = plan_with(&surveys, self.lost, waiting.patience(self.host.now()));
+            let mut now = plan_with(&surveys, &lost, waiting.patience(self.host.now()));
             waiting.follow(&now, self.host.now());
+            if !rivals.is_empty() {
+                now.stages[0] = rivals.into_iter().map(|(store, range)| (store, Step::Discard(range))).collect();
+            }
             if needs_conclusion {
                 announce(losses, Loss::of_frozen_ranges(&now)); // a freeze may have come to light only now
             }
             let steps = match now.stages.iter().position(|steps| !steps.is_empty()) {
-                None if now.is_settled && needs_conclusion => return self.conclude(&surveys, losses).await,
-                None if now.is_settled => return Ok(()),
+                None if now.is_settled && needs_conclusion => {
+                    return self.conclude(&surveys, losses).await.map(|()| lost);
+                }
+                None if now.is_settled => return Ok(lost),
                 // Stores do not answer at the same moment. A split or a move between two answers must count neither as a lost
                 // replica nor as a gap, so a step is taken only when two plans in a row have it.
                 Some(0) => common_steps(&now.stages[0], &before.stages[0]),
@@ -325,24 +362,27 @@ impl Recovery<'_> {
         Ok(())
     }
 
-    /// Asks all stores. Exactly those that are not lost must answer.
-    async fn surveys(&self) -> Result<Vec<Survey>, RecoveryError> {
+    /// Asks all stores. Exactly those that are not lost must answer, unless an earlier run has been interrupted.
+    async fn surveys(&self) -> Result<Answers, RecoveryError> {
         let ask = async |store: StoreId| match (self.survey(store).await, self.lost.contains(&store)) {
-            (Ok(survey), false) => Ok(Some(survey)),
+            (Ok(survey), _) => Ok(Some(survey)),
             (Err(Error::Invalid(reason)), _) => Err(RecoveryError::Refused { store, reason }),
-            (Ok(_) | Err(Error::Busy), true) => Err(RecoveryError::NotLost(store)),
+            (Err(Error::Busy), true) => Err(RecoveryError::NotLost(store)),
             (Err(Error::Busy), false) => Err(RecoveryError::DiskHangs(store)),
             (Err(_), true) => Ok(None),
             (Err(cause), false) => Err(RecoveryError::Silent { store, cause }),
         };
         let present = self.known.iter().filter(|store| store.state != StoreState::Removed);
         let answers = join_all(present.map(|store| ask(store.id))).await;
-        // Advising to keep a store that has returned would leave the forced ranges blocked.
-        let has_begun = answers.iter().flatten().flatten().any(|survey| !survey.forced.is_empty());
-        if let Some(Err(RecoveryError::NotLost(store))) = answers.iter().find(|answer| has_begun && answer.is_err()) {
-            return Err(RecoveryError::RespondsDuringRecovery(*store));
+        let answered = || answers.iter().flatten().flatten();
+        let returned: BTreeSet<StoreId> =
+            answered().map(|survey| survey.store).filter(|store| self.lost.contains(store)).collect_set();
+        let has_begun = answered().any(|survey| !survey.forced.is_empty() && !returned.contains(&survey.store));
+        if let Some(store) = returned.first().filter(|_| !has_begun) {
+            return Err(RecoveryError::NotLost(*store));
         }
-        let surveys: Vec<Survey> = answers.into_iter().filter_map(Result::transpose).collect::<Result<_, _>>()?;
+        let mut surveys: Vec<Survey> = answers.into_iter().filter_map(Result::transpose).collect::<Result<_, _>>()?;
+        let rivals = take_rivals(&mut surveys, &returned).map_err(RecoveryError::RespondsDuringRecovery)?;
 
         let mut replicas = surveys.iter().flat_map(|survey| &survey.replicas);
         if !replicas.any(|replica| replica.descriptor.id == RangeId::PLACEMENT) {
@@ -352,7 +392,7 @@ impl Recovery<'_> {
         let unknown = members(&surveys).find(|(store, _)| !self.knows(*store) && !self.lost.contains(store));
         match unknown {
             Some((store, range)) => Err(RecoveryError::UnknownMember { store, range }),
-            None => Ok(surveys),
+            None => Ok(Answers { surveys, lost: self.lost - &returned, rivals }),
         }
     }
 
@@ -380,8 +420,8 @@ impl Recovery<'_> {
         self.known.iter().any(|known| known.id == store)
     }
 
-    /// Drains the lost stores, and removes those that no range names any more.
-    pub async fn retire(&self) -> Result<Retirement, RecoveryError> {
+    /// Drains the stores that are still lost, and removes those that no range names any more.
+    pub async fn retire(&self, lost: &BTreeSet<StoreId>) -> Result<Retirement, RecoveryError> {
         let administer = |order| self.client.call(Request::Steer(order));
         let Response::Cluster(status) = self.client.call(Request::Placement(Placement::Cluster)).await? else {
             return Err(Error::Unknown("unexpected response from the placement service".to_owned()).into());
@@ -390,13 +430,13 @@ impl Recovery<'_> {
             |id: StoreId| status.stores.iter().find(|store| store.info.id == id).map(|store| store.info.state);
         let mut retirement = Retirement::default();
         // The survivors are needed now, and the last store that serves could not be drained.
-        for store in status.stores.iter().map(|store| store.info.id).filter(|id| !self.lost.contains(id)) {
+        for store in status.stores.iter().map(|store| store.info.id).filter(|id| !lost.contains(id)) {
             if state_of(store) == Some(StoreState::Draining) {
                 administer(Steer::Undrain(store)).await?;
                 retirement.undrained.push(store);
             }
         }
-        for store in self.lost.iter().copied().filter(|id| state_of(*id) != Some(StoreState::Removed)) {
+        for store in lost.iter().copied().filter(|id| state_of(*id) != Some(StoreState::Removed)) {
             // Placement has forgotten this store. A new one must not get its ID, and with it its votes in the ranges.
             if state_of(store).is_none() {
                 let url = format!("lost-store-{store}.invalid:1");
@@ -423,7 +463,7 @@ impl Recovery<'_> {
 fn announce(losses: &mut Vec<Loss>, new: impl IntoIterator<Item = Loss>) {
     let forced_range = |loss: &Loss| match loss {
         Loss::LatestWrites { range, .. } => Some(*range),
-        Loss::Decisions { .. } | Loss::Outdated { .. } | Loss::Keys(_) => None,
+        Loss::Decisions { .. } | Loss::Outdated { .. } | Loss::Rival { .. } | Loss::Keys(_) => None,
     };
     let mut places: BTreeMap<RangeId, usize> =
         losses.iter().enumerate().filter_map(|(place, loss)| Some((forced_range(loss)?, place))).collect_map();

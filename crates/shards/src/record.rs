@@ -160,5 +160,6 @@ impl Record {
         writer.discard(self.layout.all_pieces(&self.bounds.span));
         writer.set(Kind::Shape.of(id), None);
         writer.set(Kind::Applied.of(id), None);
+        writer.set(Kind::Mismatch.of(id), None);
     }
 }

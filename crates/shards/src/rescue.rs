@@ -13,6 +13,7 @@
 
 mod claims;
 mod planner;
+mod returned;
 #[cfg(test)]
 mod tests;
 
@@ -23,6 +24,8 @@ use serde::{Deserialize, Serialize};
 use crate::api::{Descriptor, RangeId, RangeInfo, Span, StoreId};
 
 pub use planner::{plan, plan_with};
+#[doc(hidden)]
+pub use returned::take_rivals;
 
 /// Placement may have forgotten IDs that it has given to stores. They are far fewer than this.
 pub(crate) const IDS_SKIPPED: u64 = 1 << 24;

@@ -13,6 +13,14 @@ use crate::subject::Birth;
 pub(crate) struct LevelRecords(BTreeMap<(NodeId, u64), Arc<Mutex<LevelRecord>>>);
 
 impl LevelRecords {
+    /// The records on copies of the disks.
+    #[cfg(feature = "etcd")]
+    pub fn copy(&self) -> LevelRecords {
+        let copy =
+            |record: &Mutex<LevelRecord>| Mutex::new(record.lock().unwrap_or_else(PoisonError::into_inner).clone());
+        LevelRecords(self.0.iter().map(|(disk, record)| (*disk, Arc::new(copy(record)))).collect())
+    }
+
     /// The options for a new process of this release.
     pub fn options(&mut self, birth: &Birth) -> LevelOptions {
         let saved = Arc::clone(self.0.entry((birth.member, birth.incarnation.0)).or_default());

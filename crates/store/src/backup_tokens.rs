@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 /// The number of tokens that are remembered. It covers the backups that several members can be writing at once.
 const REMEMBERED: usize = 16;
+const NO_CLUSTER: ClusterBranch = ClusterBranch { lineage: 0, number: 0 };
 
 /// Identifies one attempt to back up a tenant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,33 +19,71 @@ pub struct BackupToken {
     pub nonce: u32,
 }
 
+/// One of the clusters with a lineage. There are several if data directories were copied or rolled back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClusterBranch {
+    /// The ID of the lineage.
+    pub lineage: u64,
+    /// The number of the directory that has the settings of its tenants.
+    pub number: u32,
+}
+
 /// Where a cluster writes a tenant's backups, and the tokens that it has issued for them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupTokens {
     /// The number of the tenant's branch directory at the backup destination, starting at 1.
     pub branch: u32,
+    /// The cluster that has chosen that directory. Release 0.1.3 does not record it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster: Option<ClusterBranch>,
+    /// For the settings, the nonce of the newest token that was issued for a scheduled backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) scheduled: Option<u32>,
     /// The most recent tokens, oldest first.
     issued: Vec<BackupToken>,
 }
 
 impl Default for BackupTokens {
     fn default() -> BackupTokens {
-        BackupTokens { branch: 1, issued: Vec::new() }
+        BackupTokens { branch: 1, cluster: None, scheduled: None, issued: Vec::new() }
     }
 }
 
 impl BackupTokens {
+    /// With these, a cluster begins in a directory that has no files yet.
+    pub(crate) fn of_no_cluster() -> BackupTokens {
+        BackupTokens { cluster: Some(NO_CLUSTER), ..BackupTokens::default() }
+    }
+
+    /// False for a tenant that was restored with its cluster, until its first scheduled backup.
+    #[must_use]
+    pub fn has_directory(&self) -> bool {
+        self.cluster != Some(NO_CLUSTER)
+    }
+
+    /// Whether the directory belongs to this cluster. One that no cluster has chosen belongs to the first branch, whose settings
+    /// may already name it.
+    #[must_use]
+    pub fn belongs_to(&self, cluster: ClusterBranch) -> bool {
+        self.cluster.map_or(cluster.number == 1, |chooser| chooser == cluster)
+    }
+
     /// Whether another cluster has issued this token. Tokens that are too old to be remembered count as this cluster's:
     /// a member that has a destination of its own finds such a token there after it has been away.
     #[must_use]
     pub fn is_foreign(&self, token: BackupToken) -> bool {
-        let is_forgotten = self.issued.first().is_some_and(|oldest| token.serial < oldest.serial);
+        let is_forgotten = token.serial < self.issued.first().map_or(1, |oldest| oldest.serial);
         !is_forgotten && !self.issued.contains(&token)
+    }
+
+    /// The newest token. Before the first one, its serial number is zero.
+    pub(crate) fn last(&self) -> BackupToken {
+        self.issued.last().copied().unwrap_or(BackupToken { serial: 0, nonce: 0 })
     }
 
     /// Adds the token for the next backup.
     pub(crate) fn issue(&mut self, nonce: u32) -> BackupToken {
-        let serial = self.issued.last().map_or(1, |last| last.serial.saturating_add(1));
+        let serial = self.last().serial.saturating_add(1);
         let token = BackupToken { serial, nonce };
         self.issued.push(token);
         if self.issued.len() > REMEMBERED {

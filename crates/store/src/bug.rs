@@ -62,3 +62,6 @@ pub const FAILED_INSTALL_COUNTS: u8 = 154;
 
 /// A tenant's linearizable reads do not wait for the entries that a worker is still executing.
 pub const READS_OVERTAKE_WORKER: u8 = 159;
+
+/// A member that has heard a stale notice of its removal from a tenant's group refuses the tenant even after it is added.
+pub const STALE_REMOVAL_KEPT: u8 = 155;

@@ -40,7 +40,7 @@ pub struct Record {
     pub limits: Limits,
     /// The first members of its group, with their disks.
     pub(crate) founders: Vec<(u64, Option<u64>)>,
-    /// True if its first state is a snapshot, which only its one founder has.
+    /// True if its first state is a snapshot, which no member can create for itself.
     pub(crate) is_restored: bool,
     /// Grows with each change that takes access away. The tenant serves no member whose record has an epoch below its fence.
     #[serde(default)]

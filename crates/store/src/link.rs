@@ -23,7 +23,7 @@ use crate::error::{StopReason, StoreError};
 use crate::leases::Renewals;
 use crate::membership::ChangeRequests;
 use crate::slow::SlowApplies;
-use crate::standby::Mode;
+use crate::standby::{Mode, is_returning_to_etcd};
 use crate::status::{Conflict, Counters, Leadership};
 use crate::watch::{Hub, OnError, WatchStream};
 
@@ -124,6 +124,8 @@ pub struct Link {
     pub mode: watch::Sender<Mode>,
     /// False if the mode is [`Mode::Primary`], so that ordinary calls need no lock.
     pub is_restricted: AtomicBool,
+    /// True while a cutover may throttle the writes.
+    pub is_returning_to_etcd: AtomicBool,
     /// Knows whether the data directory is still in its place. A simulated member has none.
     pub files: OnceLock<DirectoryWatch>,
     lineage_name: Mutex<Option<LineageName>>,
@@ -211,6 +213,7 @@ impl Link {
             accused: AtomicBool::new(false),
             mode: watch::Sender::new(mode),
             is_restricted: AtomicBool::new(mode != Mode::Primary),
+            is_returning_to_etcd: AtomicBool::new(false),
             files: OnceLock::new(),
             lineage_name: Mutex::default(),
             sweep_wanted: AtomicI64::new(0),
@@ -245,7 +248,9 @@ impl Link {
 
     /// Reads the mode again.
     pub fn follow_mode(&self) {
-        let mode = Mode::of(&self.reader());
+        let reader = self.reader();
+        self.is_returning_to_etcd.store(reader.standby().is_some_and(|record| is_returning_to_etcd(&record)), Relaxed);
+        let mode = Mode::of(&reader);
         self.mode.send_if_modified(|known| std::mem::replace(known, mode) != mode);
         self.is_restricted.store(mode != Mode::Primary, Relaxed);
     }

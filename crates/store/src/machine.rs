@@ -422,11 +422,12 @@ impl StateMachine for StoreMachine {
         self.receiving.take_fork()
     }
 
-    fn receive_begin(&mut self, _meta: &SnapshotMeta) -> Result<bool, MachineError> {
+    fn receive_begin(&mut self, meta: &SnapshotMeta) -> Result<bool, MachineError> {
         if self.options.state.full() {
             return Ok(false); // its parts would fill the memory while a checkpoint waits for space
         }
-        self.receiving = Receiving::begin(&self.options.state, self.options.entropy.draw(), self.expected.take());
+        let expected = timelines::expected_in(meta, self.expected.take(), self.history.place());
+        self.receiving = Receiving::begin(&self.options.state, self.options.entropy.draw(), expected);
         Ok(true)
     }
 

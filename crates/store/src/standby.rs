@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kontiki_health::duty::Status;
 use kontiki_kv::Reader;
-use kontiki_kv::standby::{Phase, Record, Role};
+use kontiki_kv::standby::{Phase, Record, Role, Takeover};
 
 use crate::error::StoreError;
 
@@ -61,6 +61,11 @@ impl Mode {
             Mode::Replaced => Err(StoreError::Storage(REPLACED.to_owned())),
         }
     }
+}
+
+/// True while a cutover to an etcd waits for that etcd to catch up, or drains this store.
+pub(crate) fn is_returning_to_etcd(record: &Record) -> bool {
+    record.role == Role::SourceOfEtcd && record.phase == Phase::Fencing
 }
 
 /// A replication at one moment, for health and metrics. It contains none of the follower's texts, which can name keys.
@@ -130,6 +135,10 @@ impl Summary {
         let at_once = Status::at(Duration::from_millis(1), None, Some(Duration::ZERO));
         let is_silent = self.report_age.is_some_and(|age| age > LAG_MAX / 2);
         Some(match self.phase {
+            Phase::Promoted { takeover: Takeover::Contested, .. } => at_once.because(
+                "the former source has not been fenced since the forced promotion, so it may accept writes. If it is \
+                 permanently lost, run `kontiki standby detach`",
+            ),
             Phase::Promoted { .. } if self.has_trouble && !is_silent => {
                 at_once.because("the former source is still in use, so its clients may be reading stale data")
             }

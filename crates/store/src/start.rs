@@ -376,6 +376,7 @@ impl Opened {
             request_timeout: options.request_timeout(),
             request_bytes_max: options.request_bytes_max,
             quota: options.quota().into(),
+            is_quota_common: false.into(),
             progress_interval: options.progress_notify_interval,
             membership: options.membership,
             logged: engine.membership(GROUP).cloned(),

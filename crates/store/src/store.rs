@@ -4,7 +4,7 @@ use std::any::Any;
 use std::future::Future;
 use std::path::PathBuf;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -42,6 +42,7 @@ mod members;
 mod snapshots;
 mod standby;
 mod status;
+mod way_back;
 
 pub use auth::{Caller, ChangeAuth};
 pub use downgrade::{DowngradeAction, FEATURE_LEVEL};
@@ -52,6 +53,8 @@ pub use members::MemberChanged;
 const PENDING_MAX: usize = 50_000;
 /// Most bytes of these proposals.
 const PENDING_BYTES_MAX: u64 = 256 << 20;
+/// The largest command that peers can receive. A frame also has headers, and up to 1 MiB of earlier commands.
+const REPLICATED_BYTES_MAX: usize = kontiki_transport::FRAME_BYTES_MAX - (4 << 20);
 /// How long to wait before a request is sent again if no leader has answered.
 const CALL_AGAIN: Duration = Duration::from_millis(100);
 /// How often to check if compacted data is gone from the file.
@@ -76,6 +79,8 @@ pub(crate) struct Parts {
     pub request_timeout: Duration,
     pub request_bytes_max: usize,
     pub quota: AtomicI64,
+    /// All members have this quota, because it is a tenant's own.
+    pub is_quota_common: AtomicBool,
     pub auth: Settings,
     pub progress_interval: Duration,
     pub membership: MembershipOptions,
@@ -99,6 +104,13 @@ impl Parts {
     /// For the log. None in the default tenant.
     pub(crate) fn tenant_id(&self) -> Option<String> {
         self.engine.is_none().then(|| format!("{:x}", self.identity.cluster_id))
+    }
+
+    /// False if a command of this size could never be committed, whatever `--max-request-bytes` allows. In the log, it
+    /// would block all later commands.
+    fn can_replicate(&self, bytes: usize) -> bool {
+        let is_alone = || self.link.configuration.borrow().members().len() == 1;
+        bytes <= REPLICATED_BYTES_MAX || bytes as u64 <= PENDING_BYTES_MAX && is_alone()
     }
 
     /// The time since an arbitrary moment.
@@ -163,6 +175,9 @@ impl Store {
         if self.mode() != Mode::Primary && command.changes_data() {
             Box::pin(self.until_writable()).await?;
         }
+        if parts.link.is_returning_to_etcd.load(Relaxed) && command.changes_data() {
+            Box::pin(self.until_unthrottled()).await?;
+        }
         let cost = kontiki_kv::cost(&command);
         match &command {
             // etcd's quota exempts users and roles, but a tenant shares the disk and the memory with others.
@@ -172,7 +187,7 @@ impl Store {
         let token = parts.link.token();
         let payload = encode_entry_in(self.epoch(), parts.identity.member_id, token, &self.1, &command, cost);
         let bytes = payload.len() - HEADER_BYTES;
-        if bytes > parts.request_bytes_max {
+        if bytes > parts.request_bytes_max || !parts.can_replicate(bytes) {
             return Err(StoreError::RequestTooLarge);
         }
         let waiting = PendingBytes::begin(&parts.link.pending_bytes, bytes as u64);
@@ -187,6 +202,17 @@ impl Store {
             return Err(StoreError::Stopped);
         }
         answer.await.unwrap_or(Err(StoreError::Stopped))
+    }
+
+    /// Gives the leader a timeline of its own, if it has none yet. A failure is only logged, because backups must also work
+    /// on a full disk.
+    #[doc(hidden)]
+    pub async fn begin_timeline(&self) {
+        if self.has_timelines()
+            && let Err(error) = self.propose(Command::Txn(kontiki_kv::TxnRequest::default())).await
+        {
+            tracing::debug!(%error, "cannot begin a timeline");
+        }
     }
 
     pub(crate) fn waiter<T>(&self, sender: oneshot::Sender<T>) -> Waiter<T> {
@@ -291,12 +317,18 @@ impl Store {
     }
 
     /// Removes the history before a revision on all members. With `physical`, it also waits until the data is gone from
-    /// this member's file. Otherwise that happens later, with the checkpoints.
+    /// this member's file. Otherwise that happens later, with the checkpoints. History that an etcd standby lacks
+    /// may be retained.
     ///
     /// # Errors
     /// If the revision is already compacted or does not exist yet, or if it was not done in time.
     pub async fn compact(&self, revision: i64, physical: bool) -> Result<Applied, StoreError> {
-        let applied = self.propose(Command::Compact { revision }).await?;
+        let limit = Box::pin(self.compaction_limit(revision)).await?;
+        let revision = limit.unwrap_or(revision);
+        let applied = match limit {
+            Some(_) => Box::pin(self.compact_only_to(revision)).await?,
+            None => self.propose(Command::Compact { revision }).await?,
+        };
         if physical {
             let link = &self.0.link;
             link.sweep_wanted.fetch_max(revision, Relaxed);

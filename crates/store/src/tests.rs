@@ -12,3 +12,4 @@ mod start;
 mod status;
 mod upkeep;
 mod users;
+mod way_back;

@@ -6,8 +6,8 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use kontiki_engine::level::Levels;
 use kontiki_engine::{COMMAND, Committed};
-use kontiki_history::History;
-use kontiki_raft::Index;
+use kontiki_history::{History, Place};
+use kontiki_raft::{Index, SnapshotMeta};
 use kontiki_world::Entropy;
 
 /// The feature level that the entry and the checkpoint need.
@@ -54,6 +54,11 @@ pub(crate) fn record_commands(history: &mut History, commands: &mut dyn Iterator
     for (index, command) in commands {
         history.record(index.0, decode_entry(&command));
     }
+}
+
+/// The place from which a snapshot must descend. The engine announces no `committed` one for the repair of a corrupt log.
+pub(crate) fn expected_in(snapshot: &SnapshotMeta, committed: Option<Place>, applied: Option<Place>) -> Option<Place> {
+    committed.or(applied).filter(|place| place.index <= snapshot.position.index.0)
 }
 
 /// Appends a history to the metadata of a checkpoint. Without a timeline, the metadata stays readable by earlier versions.

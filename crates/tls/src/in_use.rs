@@ -23,6 +23,8 @@ pub struct CertificateInUse {
     pub validity: Validity,
     /// Set if the files have changed since, but their new contents cannot be loaded.
     pub reload_error: Option<String>,
+    /// When the files last changed, in seconds since 1970.
+    pub changed_at: i64,
 }
 
 /// A file, and the flag that names it.
@@ -62,7 +64,13 @@ pub(crate) fn read(cert: Source<'_>, key: Source<'_>, ca: Source<'_>) -> Result<
 
 fn parse<'a>(certificates: &'a [CertificateDer<'static>], (flag, file): Source<'_>) -> Vec<Loaded<'a>> {
     let parse_one = |der: &'a CertificateDer<'static>| {
-        let described = CertificateInUse { flag, file: file?.into(), validity: Validity::of(der)?, reload_error: None };
+        let described = CertificateInUse {
+            flag,
+            file: file?.into(),
+            validity: Validity::of(der)?,
+            reload_error: None,
+            changed_at: 0,
+        };
         Some(Loaded { certificate: Certificate::read(der).ok()?, described })
     };
     certificates.iter().filter_map(parse_one).collect()
@@ -84,6 +92,7 @@ impl<Config> Reloading<Arc<WithCertificates<Config>>> {
         let mut certificates = self.get().certificates.clone();
         for certificate in &mut certificates {
             certificate.reload_error = self.error();
+            certificate.changed_at = self.changed_at();
         }
         certificates
     }

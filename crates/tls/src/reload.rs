@@ -62,12 +62,18 @@ impl<T: Clone> Reloading<T> {
     pub(crate) fn error(&self) -> Option<String> {
         self.current.lock().error.clone()
     }
+
+    /// When one of the files last changed, in seconds since 1970.
+    pub(crate) fn changed_at(&self) -> i64 {
+        self.current.lock().stamp.iter().flatten().map(|(seconds, ..)| *seconds).max().unwrap_or(0)
+    }
 }
 
 fn stamp(paths: &[PathBuf]) -> Stamp {
     let of = |path: &PathBuf| {
         let data = std::fs::metadata(path).ok()?;
-        Some((data.mtime(), data.mtime_nsec(), data.len(), data.ino()))
+        // The time of the last status change also shows that a file's permissions have been repaired.
+        Some((data.ctime(), data.ctime_nsec(), data.len(), data.ino()))
     };
     paths.iter().map(of).collect()
 }

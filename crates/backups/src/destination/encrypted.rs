@@ -16,6 +16,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use age::secrecy::ExposeSecret as _;
 use age::stream::StreamWriter;
 use age::{DecryptError, Decryptor, Encryptor, IdentityFile, NoCallbacks};
+use kontiki_cli::file_kinds::RANGES_DIRECTORY;
 use kontiki_code_size::CollectTree;
 use kontiki_sync::Mutex;
 
@@ -155,11 +156,25 @@ impl Encrypted {
     }
 
     /// True if the directory of any cluster has them. A restored cluster gets a new directory, and its key is easily
-    /// forgotten. Directories of other users may be unreadable.
-    fn has_encrypted_backups(&self) -> bool {
-        let files = |directory: String| self.inner.list(&format!("{directory}/backups/")).unwrap_or_default().files;
-        let directories = self.inner.list("").unwrap_or_default().directories;
-        directories.into_iter().flat_map(files).any(|(name, _)| name.ends_with(EXTENSION))
+    /// forgotten. A directory that cannot be listed may have them too, so that is an error.
+    fn has_encrypted_backups(&self) -> Result<bool, DestinationError> {
+        // Others, such as `lost+found`, are often unreadable. The IDs of clusters and lineages are random 64-bit numbers.
+        let is_id = |part: &str| part.len() >= 10 && u64::from_str_radix(part, 16).is_ok();
+        let is_of_cluster = |name: &str| match name.strip_prefix(RANGES_DIRECTORY) {
+            Some(id) => id.starts_with(|first: char| first.is_ascii_digit()),
+            None => name.split('-').take(2).any(is_id),
+        };
+        for directory in self.inner.list("")?.directories {
+            let files = match self.inner.list(&format!("{directory}/backups/")) {
+                Ok(listing) => listing.files,
+                Err(error) if is_of_cluster(&directory) => return Err(error),
+                Err(_) => continue,
+            };
+            if files.iter().any(|(name, _)| name.ends_with(EXTENSION)) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Opens a file as it is stored.
@@ -279,9 +294,10 @@ impl Destination for Encrypted {
     }
 
     fn check_key(&self, latest: &mut dyn Iterator<Item = String>) -> Result<bool, DestinationError> {
+        const DAMAGE: [io::ErrorKind; 2] = [io::ErrorKind::UnexpectedEof, io::ErrorKind::InvalidData];
         // A damaged header looks like one for another key, so the backup before it has a say too.
         let latest: Vec<String> = latest.take(2).collect();
-        let mut is_locked = latest.is_empty() && self.keys.is_none() && self.has_encrypted_backups();
+        let mut is_locked = latest.is_empty() && self.keys.is_none() && self.has_encrypted_backups()?;
         for path in latest.iter().filter(|_| self.keys.is_some() || self.is_mixed.load(Relaxed)) {
             let file = match self.find(path) {
                 Ok((file, true)) => file,
@@ -301,6 +317,9 @@ impl Destination for Encrypted {
             };
             match self.keys.as_ref().map(|keys| decrypt(keys, file)) {
                 None | Some(Err(DecryptError::NoMatchingKeys)) => is_locked = true,
+                Some(Err(DecryptError::Io(error))) if !DAMAGE.contains(&error.kind()) => {
+                    return Err(DestinationError::failed("read", self.inner.show(path), error));
+                }
                 Some(_) => return Ok(true),
             }
         }
@@ -450,6 +469,22 @@ mod tests {
         );
         own.remove("a/before").and_then(|()| plain.remove("a/1")).unwrap();
         assert_eq!(own.list("a/").unwrap().files.len(), 5);
+    }
+
+    #[test]
+    fn a_writer_without_a_key_is_refused_while_a_clusters_directory_cannot_be_listed() {
+        let dir = tempfile::tempdir().unwrap();
+        let plain = open(dir.path().to_str().unwrap(), &DestinationOptions::default(), "").unwrap();
+        let of_others = ["lost+found", "db", "2026-12-31"].map(|name| (name, false));
+        let of_clusters = ["1f-00000000000000a0-2", "cdf818194e3a8c32", "ranges-17"].map(|name| (name, true));
+        for (name, is_refused) in of_others.into_iter().chain(of_clusters) {
+            let directory = dir.path().join(name);
+            std::fs::create_dir(&directory).unwrap();
+            // A link to itself is unreadable even for root.
+            std::os::unix::fs::symlink("backups", directory.join("backups")).unwrap();
+            assert_eq!(plain.check_key(&mut std::iter::empty()).is_err(), is_refused, "{name}");
+            std::fs::remove_dir_all(directory).unwrap();
+        }
     }
 
     #[test]

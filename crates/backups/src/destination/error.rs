@@ -112,7 +112,7 @@ pub enum CredentialsError {
     #[error("cannot read the token file {path}: {problem}")]
     TokenFile { path: String, problem: String },
     #[error("cannot get credentials from {issuer}: {problem}")]
-    Issuer { issuer: String, problem: String },
+    Issuer { issuer: String, problem: String, may_pass: bool },
 }
 
 /// A setting that is wrong.

@@ -10,7 +10,7 @@ use ::http::{Method, StatusCode};
 use bytes::{Buf, Bytes};
 use rusty_s3::{Bucket, Credentials, S3Action};
 
-use super::error::{Cause, DestinationError, InvalidSetting};
+use super::error::{Cause, CredentialsError, DestinationError, InvalidSetting};
 use super::interface::{Destination, Listing, PART};
 
 mod address;
@@ -73,7 +73,13 @@ impl S3 {
         let failed = |cause: Cause| DestinationError::failed(action, self.show(path), cause);
         let mut pauses = PAUSES.into_iter();
         loop {
-            let credentials = self.credentials.current().map_err(|error| failed(error.into()))?;
+            let credentials = match self.credentials.current() {
+                Err(error @ CredentialsError::Issuer { may_pass: true, .. }) => {
+                    std::thread::sleep(pauses.next().ok_or_else(|| failed(error.into()))?);
+                    continue;
+                }
+                credentials => credentials.map_err(|error| failed(error.into()))?,
+            };
             let request = request(Some(&credentials), &format!("{}{path}", self.prefix));
             // The completion of an upload can report an error after its status 200.
             let may_hide_error = request.method == Method::POST;

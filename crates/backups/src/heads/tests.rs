@@ -4,6 +4,8 @@ use std::io::Read;
 use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, Sender, channel};
 
+use std::time::Duration;
+
 use kontiki_history::History;
 use kontiki_sync::Mutex;
 use kontiki_world::Random;
@@ -126,6 +128,11 @@ fn files_of(seed: u64, clusters: &[Cluster]) -> Vec<Place> {
             }
         }
     });
+    let heads = Heads::of(&storage, "d");
+    for cluster in clusters {
+        let descends = cluster.descends_from(&heads.last_places().unwrap()).unwrap();
+        assert_eq!(descends, heads.ownership(cluster).unwrap() != Ownership::Foreign, "seed {seed}");
+    }
     files.lock().clone()
 }
 
@@ -177,6 +184,19 @@ fn a_cluster_continues_its_directory_and_a_stale_copy_does_not() {
 }
 
 #[test]
+fn nobody_continues_a_sealed_directory() {
+    let (storage, cluster) = (Memory::default(), Cluster::new(1));
+    let heads = Heads::of(&storage, "d");
+    for _ in 0..3 {
+        cluster.execute();
+        assert_eq!(heads.advance(&cluster).unwrap(), Ownership::Own);
+    }
+    assert_eq!(heads.last_places().unwrap(), [cluster.place().unwrap().unwrap()]);
+    heads.seal(&Cluster::new(7)).unwrap();
+    assert_eq!(heads.advance(&cluster).unwrap(), Ownership::Foreign);
+}
+
+#[test]
 fn heads_that_cannot_be_deleted_do_not_lengthen_the_listing() {
     let (storage, original, copy) = (Memory::default(), Cluster::new(1), Cluster::new(2));
     let heads = Heads::of(&storage, "d");
@@ -195,12 +215,42 @@ fn heads_that_cannot_be_deleted_do_not_lengthen_the_listing() {
 fn another_writer_is_reported_only_while_its_directory_grows() {
     let (storage, copy, minute) = (Memory::default(), Cluster::new(2), Duration::from_secs(60));
     let mut others = OtherWriters::default();
-    let mut find = |minutes| others.find(&storage, &["d".to_owned()], minute * minutes);
+    let mut find = |minutes| others.find(&storage, &["d".to_owned()], minute * minutes).map(|found| found.to_string());
     assert_eq!(Heads::of(&storage, "d").advance(&copy).unwrap(), Ownership::Own);
-    assert_eq!(find(0), None);
+    assert_eq!([find(0), find(1)], [None, None]);
     copy.execute();
     assert_eq!(Heads::of(&storage, "d").advance(&copy).unwrap(), Ownership::Own);
-    assert_eq!([find(1), find(15), find(16)], [Some("memory:/d".to_owned()), Some("memory:/d".to_owned()), None]);
+    assert!(find(1).unwrap().contains("writes backups to memory:/d"));
+    assert_eq!([find(15), find(16)].map(|found| found.is_some()), [true, false]);
     storage.write("d/backups/2.snapshot", b"").unwrap();
     assert!(find(17).is_some(), "an idle writer adds backups, but no heads");
+}
+
+#[test]
+fn a_branch_that_cannot_be_listed_is_reported_after_a_minute() {
+    let root = tempfile::tempdir().unwrap();
+    let destination = crate::flags::open("to", root.path().to_str().unwrap(), &Default::default()).unwrap();
+    let unreadable = root.path().join("d");
+    let mut others = OtherWriters::default();
+    let mut find = |seconds| others.find(&*destination, &["d".to_owned()], Duration::from_secs(seconds));
+    // Unlike permissions, a link to itself also stops root.
+    std::os::unix::fs::symlink("d", &unreadable).unwrap();
+    assert!(find(0).is_none() && find(59).is_none());
+    assert!(matches!(find(60), Some(SecondWriter::Unknown(_))));
+    std::fs::remove_file(&unreadable).unwrap();
+    assert!(find(61).is_none());
+    std::os::unix::fs::symlink("d", &unreadable).unwrap();
+    assert!(find(120).is_none());
+}
+
+#[test]
+fn the_last_writer_is_the_member_with_the_newest_head() {
+    let storage = Memory::default();
+    let heads = Heads::of(&storage, "d");
+    assert_eq!((heads.exist().unwrap(), heads.last_writer().unwrap()), (false, None));
+    for (sequence, writer) in [(1, 7), (2, 5), (3, 0)] {
+        let head = Head { sequence, writer: NonZeroU64::new(writer), nonce: 0, place: Place { index: 1, timeline: 1 } };
+        storage.write(&heads.list().unwrap().path_for("d/heads/", &head), b"\n").unwrap();
+    }
+    assert_eq!((heads.exist().unwrap(), heads.last_writer().unwrap()), (true, NonZeroU64::new(5)));
 }

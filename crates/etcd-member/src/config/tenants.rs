@@ -79,7 +79,7 @@ impl TenantSettings {
             )
         };
         Ok(TenantSettings {
-            ports: (!text.is_empty()).then(|| range(text).ok_or_else(wrong)).transpose()?,
+            ports: (!text.is_empty()).then(|| port_range(text).ok_or_else(wrong)).transpose()?,
             memory_bytes,
             request_memory_bytes: usize::try_from(request_memory).unwrap_or(usize::MAX),
             idle_timeout,
@@ -102,7 +102,8 @@ impl TenantSettings {
     }
 }
 
-fn range(text: &str) -> Option<RangeInclusive<u16>> {
+/// Reads the value of `--tenant-ports`.
+pub fn port_range(text: &str) -> Option<RangeInclusive<u16>> {
     let (first, last) = text.split_once('-')?;
     let (first, last) = (first.trim().parse().ok()?, last.trim().parse().ok()?);
     (1..=last).contains(&first).then_some(first..=last)

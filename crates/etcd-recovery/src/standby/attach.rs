@@ -1,11 +1,11 @@
 //! Decides whether a store may become, or stay, the standby of a source, and creates the record.
 
 use bytes::Bytes;
-use kontiki_kv::standby::{Action, Peer, Phase, Record, Role, Status, TEXT_BYTES_MAX};
+use kontiki_kv::standby::{Action, Peer, Phase, Record, Role, Status, TEXT_BYTES_MAX, Takeover};
 
 use super::compare::{Pace, compare};
 use super::error::{StandbyError, shown};
-use super::etcd::is_marked;
+use super::etcd::{has_taken_over, is_marked, remove_successor_markers, unmark_source};
 use super::fence;
 use super::follow::FollowOptions;
 use super::pair::Pair;
@@ -27,14 +27,15 @@ pub(super) async fn attach<R: Remote>(pair: &Pair<R>, options: &FollowOptions) -
         }
     }
     match pair.role {
-        Role::Standby => attach_kontiki(pair, &options.prefix).await,
+        Role::Standby => attach_kontiki(pair, options).await,
         Role::SourceOfEtcd if !options.prefix.is_empty() => Err(StandbyError::PrefixForEtcd),
         Role::SourceOfEtcd if !options.etcd_is_isolated => Err(StandbyError::EtcdNotIsolated),
         Role::SourceOfEtcd => attach_etcd(pair).await,
     }
 }
 
-async fn attach_kontiki<R: Remote>(pair: &Pair<R>, prefix: &Bytes) -> Result<Attached, StandbyError> {
+async fn attach_kontiki<R: Remote>(pair: &Pair<R>, options: &FollowOptions) -> Result<Attached, StandbyError> {
+    let prefix = &options.prefix;
     let target = pair.status().await?;
     let own_fences = fence::raised(&pair.standby).await.map_err(StandbyError::at_standby)?;
     let record = target.record.as_ref();
@@ -73,13 +74,19 @@ async fn attach_kontiki<R: Remote>(pair: &Pair<R>, prefix: &Bytes) -> Result<Att
             // A cutover that has drained this store proves that the source continues its history.
             let has_returned_to_etcd = is_same_peer && record.is_some_and(|record| record.role == Role::SourceOfEtcd);
             let has_replaced_it = |record: &Record| {
-                matches!(record.phase, Phase::Promoted { forced: false, .. })
+                matches!(record.phase, Phase::Promoted { takeover: Takeover::Drained, .. })
                     && own_fences.iter().any(|fence| fence.is_of(record.epoch))
             };
-            if !has_returned_to_etcd && !source_record.is_some_and(has_replaced_it) {
+            if has_returned_to_etcd {
+                unmark_source(pair).await?;
+            } else if !source_record.is_some_and(has_replaced_it) {
                 check_equal(pair, prefix, target.revision).await?;
             }
         }
+    }
+    // After the cutover, that marker would look like a forced promotion over this standby.
+    if options.reverses && has_taken_over(&pair.source).await? {
+        return Err(StandbyError::Contested);
     }
     begin(pair, &target, head, prefix).await
 }
@@ -116,6 +123,9 @@ async fn attach_etcd<R: Remote>(pair: &Pair<R>) -> Result<Attached, StandbyError
     if let Some(record) = &source.record {
         if record.role == Role::SourceOfEtcd && record.peer.cluster_id == etcd.cluster_id {
             if !record.is_promoted() {
+                if has_taken_over(&pair.standby).await? {
+                    return Ok(Attached::Yes); // to seal the source
+                }
                 match fence::check_no_other(pair, record).await {
                     // The other cutover may still be aborted, so the etcd's leases must be renewed meanwhile.
                     Err(StandbyError::ForeignFence) if is_marked(pair).await? => {}
@@ -163,6 +173,17 @@ async fn begin<R: Remote>(
 ) -> Result<Attached, StandbyError> {
     if !fence::raised(&pair.source).await.map_err(StandbyError::at_source)?.is_empty() {
         return Err(StandbyError::ForeignFence);
+    }
+    // An import only reads its source once, whatever that is.
+    if pair.role == Role::Standby && !pair.is_import {
+        fence::check_source_is_primary(pair).await?;
+    }
+    if keeper.record.as_ref().is_some_and(Record::is_contested) {
+        return Err(StandbyError::Contested);
+    }
+    // Otherwise the marker of an earlier forced promotion would count against this source.
+    if pair.role == Role::SourceOfEtcd && has_taken_over(&pair.standby).await? {
+        remove_successor_markers(&pair.standby).await?;
     }
     let remote = if pair.role == Role::Standby { &pair.source } else { &pair.standby };
     let endpoints = remote.endpoints().chars().take(TEXT_BYTES_MAX / 4).collect();

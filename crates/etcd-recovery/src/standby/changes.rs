@@ -12,9 +12,9 @@ use kontiki_kv::standby::{Action, Replay, Revision, Role};
 
 use super::compare::check_last_revision;
 use super::error::StandbyError;
-use super::etcd;
 use super::pair::Pair;
 use super::remote::{CallError, Remote, Watch, Watched};
+use super::{etcd, history};
 
 /// How long to wait for a revision before the caller gets its turn.
 const QUIET: Duration = Duration::from_secs(2);
@@ -62,6 +62,8 @@ impl<'p, R: Remote> Changes<'p, R> {
         // This starts one revision early, because older versions of etcd drop the deletions of the compacted revision.
         // That revision also shows whether the source still has the standby's history.
         let watch = pair.source.watch(revision).await.map_err(StandbyError::at_source)?;
+        // After the watch was opened, which a source that is replaced later would break.
+        history::advance(pair, epoch).await?;
         Ok(Changes {
             pair,
             epoch,

@@ -13,6 +13,7 @@ use kontiki_kv::standby::{Action, Phase, Replay, Revision};
 use super::changes::bytes_of;
 use super::error::StandbyError;
 use super::gap::lost_deletions;
+use super::history::{self, Continuity};
 use super::pair::{Pair, State};
 use super::remote::{CallError, Remote, Snapshot};
 use super::reports::Progress;
@@ -24,7 +25,11 @@ pub(super) const PATIENCE: Duration = Duration::from_secs(120);
 const ROOM_RECHECK: Duration = Duration::from_secs(300);
 const SAY_EVERY: Duration = Duration::from_secs(10);
 
-pub(super) async fn copy<R: Remote>(pair: &Pair<R>, progress: &Progress) -> Result<(), StandbyError> {
+pub(super) async fn copy<R: Remote>(
+    pair: &Pair<R>,
+    progress: &Progress,
+    assumes_same_source: bool,
+) -> Result<(), StandbyError> {
     let State { record, revision } = pair.state().await?;
     let prefix = &record.prefix;
     let head = pair.source_revision_from(revision).await?;
@@ -36,12 +41,13 @@ pub(super) async fn copy<R: Remote>(pair: &Pair<R>, progress: &Progress) -> Resu
     let mark = mirror::accounts_mark(pair).await?;
     pair.say(format!("copying a snapshot of the source, which is at revision {head}"));
     let mut snapshot = pair.source.snapshot().await.map_err(StandbyError::at_source)?;
+    let is_same_source = history::advance(pair, record.epoch).await? == Continuity::Recorded || assumes_same_source;
     let contents = snapshot.contents().clone();
     let floor = contents.compacted.max(0);
 
     let is_compacted_past = revision > 1 && revision < floor;
     let deletions = if is_compacted_past {
-        lost_deletions(pair, &mut snapshot, prefix, revision, floor).await?
+        lost_deletions(pair, &mut snapshot, prefix, (revision, floor), is_same_source).await?
     } else {
         Vec::new()
     };

@@ -92,7 +92,9 @@ pub enum StandbyError {
     )]
     CutoverInProgress,
     #[error(
-        "the target (--to) is not a standby of the source: check the order of --from and --to, or run `kontiki standby follow`"
+        "the target (--to) is not a standby of the source: check the order of --from and --to, or run `kontiki standby \
+         follow`. After a cutover, the former source stays fenced until a follower has made it a standby, which takes a \
+         few seconds with --keep-way-back. To see which side is the standby, run `kontiki standby status`"
     )]
     NotStandby,
     #[error(
@@ -156,6 +158,42 @@ pub enum StandbyError {
     AccountsChanged,
     #[error("the source's fence was removed during the cutover, for example with `etcdctl alarm disarm`")]
     FenceLifted,
+    #[error("cannot confirm that the source is still fenced and has no newer writes: {0}")]
+    FenceUnconfirmed(Box<StandbyError>),
+    #[error(
+        "etcd has only {0} bytes left below its quota. In etcd 3.4 and 3.5, a rejected write can then raise a NOSPACE \
+         alarm, which lets deletions through the fence. Compact and defragment etcd, or raise its \
+         --quota-backend-bytes. To cut over regardless, stop the clients yourself, and pass --ignore-clients"
+    )]
+    EtcdNearlyFull(u64),
+    #[error(
+        "etcd has been promoted by force, so it is no longer a standby. To fence its former source, run `kontiki standby \
+         promote` without --force"
+    )]
+    EtcdHasTakenOver,
+    #[error(
+        "this etcd is not marked as a standby, so it has either been promoted already, or has received nothing since a \
+         cutover has replaced it. To use that old data, stop all Kontiki members, and run `etcdctl alarm disarm`"
+    )]
+    EtcdNeverFollowed,
+    #[error(
+        "the former source of this store has not been fenced since the forced promotion. Run `kontiki standby promote` \
+         for it without --force, or `kontiki standby detach` if it is permanently lost"
+    )]
+    Contested,
+    #[error(
+        "the source has compacted revisions that the standby lacks, and has lost most of the standby's {0} keys, so \
+         it may have been rebuilt. The standby's data has been left as it is. If the source has only deleted those \
+         keys, restart the follower with --assume-same-source"
+    )]
+    SourceUnconfirmed(usize),
+    #[error(
+        "the source has authentication disabled, or other permissions within the prefix than the standby, so it cannot be \
+         fenced. Keep the prefix's clients away from it, and then run `kontiki standby detach`"
+    )]
+    PrefixStaysOpen,
+    #[error("the standby has been promoted as an independent copy, so it has no source any more")]
+    IndependentCopy,
     #[error("the --switch command failed: {0}")]
     Switch(HookError),
     #[error(
@@ -164,10 +202,14 @@ pub enum StandbyError {
     )]
     AlreadyPromoted,
     #[error(
-        "the source has responded within the last few seconds, so a forced promotion would leave two clusters that \
-         accept writes. Promote without --force. To get an independent copy, stop the follower and omit --from"
+        "the source has responded within the last few seconds ({0}), so a forced promotion would leave two clusters \
+         that accept writes. Promote without --force. To get a copy for tests, add --independent-copy"
     )]
-    SourceIsAlive,
+    SourceIsAlive(String),
+    #[error("{0} needs an etcd as the source (--from), and a Kontiki as the standby (--to)")]
+    NotFromEtcd(&'static str),
+    #[error("the Kontiki store (--to) has an import or only a prefix of etcd's keys, so the proxy cannot switch to it")]
+    NotWholeStore,
 }
 
 impl StandbyError {
@@ -181,6 +223,7 @@ impl StandbyError {
         match self {
             StandbyError::Call(..) | StandbyError::EtcdRejects(..) | StandbyError::EtcdLeasesExpired => true,
             StandbyError::SourceIsFenced | StandbyError::PrefixIsFenced | StandbyError::NoRoom(_) => true,
+            StandbyError::SourceUnconfirmed(_) => true,
             StandbyError::Refused(refusal) => *refusal != Refusal::Malformed,
             _ => false,
         }
@@ -208,8 +251,17 @@ impl StandbyError {
         matches!(self, StandbyError::Call(_, CallError::Compacted))
     }
 
+    /// A cutover cannot resynchronize.
+    pub(super) fn in_cutover(self) -> StandbyError {
+        if self.is_compacted() { StandbyError::TooFarBehind } else { self }
+    }
+
     pub(super) fn at_source(error: CallError) -> StandbyError {
         StandbyError::Call(Side::Source, error)
+    }
+
+    pub(super) fn unanswered() -> StandbyError {
+        StandbyError::at_source(CallError::Unavailable("it does not respond".to_owned()))
     }
 
     pub(super) fn at_standby(error: CallError) -> StandbyError {

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use kontiki_kv::standby::{Fence, Record};
+use kontiki_kv::standby::{Fence, Record, Request};
 use kontiki_kv::{Alarm, AuthCommand, Command, ROOT};
 
 use super::error::StandbyError;
@@ -13,6 +13,7 @@ use super::pair::Pair;
 use super::reads::accounts_of;
 use super::remote::{Activity, CallError, Remote};
 use super::{etcd, scope};
+use crate::bug::{self, planted};
 
 /// An etcd without streams has no clients if it receives no request for this long.
 const QUIET: Duration = Duration::from_millis(50);
@@ -24,6 +25,12 @@ pub(super) async fn raised(store: &impl Remote) -> Result<Vec<Fence>, CallError>
 }
 
 pub(super) async fn set(store: &impl Remote, fence: Fence, raise: bool) -> Result<(), CallError> {
+    if !raise && store.is_kontiki() {
+        match store.standby(&Request::Unseal { member: fence.member() }).await {
+            Err(CallError::TooOld(_)) => {} // release 0.1.3 has no seals, and clears the alarm
+            lifted => return lifted.map(drop),
+        }
+    }
     store.write(&Command::Alarm { raise, member: fence.member(), alarm: Alarm::Corrupt }).await.map(drop)
 }
 
@@ -33,6 +40,14 @@ pub(super) async fn check_source_is_primary<R: Remote>(pair: &Pair<R>) -> Result
         None => etcd::check_source_is_unmarked(pair).await,
         Some(status) if status.record.as_ref().is_some_and(Record::is_standby) => Err(StandbyError::SourceIsStandby),
         Some(_) => Ok(()),
+    }
+}
+
+/// Fails if the source of a forced promotion responds. `cluster` is its ID, if that is known.
+pub(super) async fn check_source_is_gone(source: &impl Remote, cluster: Option<u64>) -> Result<(), StandbyError> {
+    match source.sign_of_life(cluster).await {
+        Some(sign) if !planted(bug::FORCED_BESIDE_LIVE_SOURCE) => Err(StandbyError::SourceIsAlive(sign)),
+        _ => Ok(()),
     }
 }
 

@@ -1,10 +1,11 @@
 //! `kontiki standby follow`: does whatever the phase of the record calls for, until the standby has been promoted.
 
+use std::cell::Cell;
 use std::convert::Infallible;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kontiki_kv::standby::{Phase, Record, Refusal, Role};
+use kontiki_kv::standby::{Phase, Record, Refusal, Role, Takeover};
 use tokio::sync::watch;
 
 use super::attach::{Attached, attach};
@@ -12,13 +13,13 @@ use super::changes::Changes;
 use super::compare::{Pace, compare};
 use super::copy::copy;
 use super::error::StandbyError;
-use super::guard::guard_former_source;
+use super::guard::{Until, guard_former_source};
 use super::mirror;
 use super::pair::Pair;
 use super::reads::Ask;
 use super::remote::Remote;
 use super::reports::{Progress, REPORT_EVERY, SILENCE_MS, Task, record_difference};
-use super::{etcd, fence};
+use super::{etcd, fence, history, seal};
 
 /// How often a follower looks whether a cutover has begun.
 pub(super) const LOOK_EVERY: Duration = Duration::from_millis(250);
@@ -34,6 +35,12 @@ const LAST_PATIENCE: Duration = Duration::from_secs(30);
 const PAUSE_PER_WORK: u32 = 9;
 /// The longest pause of that kind for replication itself.
 const REST_MAX: Duration = Duration::from_secs(30);
+/// After this time without a response, the source of an etcd may have been given up.
+const SOURCE_LOST: Duration = Duration::from_secs(3);
+/// The cutover needs its record for a moment after the promotion.
+const REVERSE_AFTER: Duration = Duration::from_secs(1);
+const ETCD_IN_USE: &str = "somebody else writes to etcd while its source does not respond, so its leases are no longer \
+                           renewed. If etcd is the primary now, run `kontiki standby promote --force`";
 
 /// The flags of a follower.
 #[derive(Clone, Debug)]
@@ -44,6 +51,10 @@ pub struct FollowOptions {
     pub etcd_is_isolated: bool,
     /// The pause between two comparisons. None for no comparisons.
     pub compare_interval: Option<Duration>,
+    /// The operator vouches that the source has not been rebuilt, where that cannot be checked.
+    pub assumes_same_source: bool,
+    /// After a cutover, the caller follows in the other direction.
+    pub reverses: bool,
 }
 
 /// Why a follower has ended without an error.
@@ -52,6 +63,8 @@ pub enum Ending {
     Promoted,
     /// The record has been removed, or belongs to another replication now.
     Replaced,
+    /// The two stores have exchanged their roles, or may do so now.
+    Reversed,
     /// It was asked to stop.
     Stopped,
 }
@@ -62,21 +75,33 @@ pub async fn follow<R: Remote>(
     options: &FollowOptions,
     stop: impl Future<Output = ()>,
 ) -> Result<Ending, StandbyError> {
-    let follower = Follower { pair, options, progress: Progress::new(pair.new_epoch()) };
+    let follower =
+        Follower { pair, options, progress: Progress::new(pair.new_epoch()), record_seen: Cell::new(pair.clock.now()) };
     let mut stop = std::pin::pin!(stop);
     let attached = tokio::select! {
         biased;
         () = &mut stop => return Ok(Ending::Stopped),
-        attached = follower.attach() => attached?,
+        () = etcd::until_taken_over(pair) => Err(StandbyError::EtcdHasTakenOver),
+        attached = follower.attach() => attached,
     };
-    let Some(peer) = attached else { return Ok(Ending::Replaced) };
+    let peer = match attached {
+        Ok(Some(peer)) => peer,
+        Ok(None) => return Ok(Ending::Reversed),
+        Err(error) => return follower.seal_if_owed(stop).await.ok_or(error),
+    };
     let result = tokio::select! {
         biased;
-        () = stop => Ok(Ending::Stopped),
+        () = &mut stop => Ok(Ending::Stopped),
+        () = etcd::until_taken_over(pair) => Err(StandbyError::EtcdHasTakenOver),
         never = follower.keep_reporting(peer) => match never {},
         never = follower.keep_renewing() => match never {},
         result = follower.work(peer) => result,
     };
+    if result.is_err()
+        && let Some(ending) = follower.seal_if_owed(stop).await
+    {
+        return Ok(ending);
+    }
     follower.sign_off(peer, &result).await;
     result
 }
@@ -89,6 +114,8 @@ struct Follower<'f, R> {
     pair: &'f Pair<R>,
     options: &'f FollowOptions,
     progress: Progress,
+    /// When the store with the record last responded.
+    record_seen: Cell<Duration>,
 }
 
 impl<R: Remote> Follower<'_, R> {
@@ -114,6 +141,18 @@ impl<R: Remote> Follower<'_, R> {
         }
     }
 
+    /// A forced promotion may be the cause of an error, or may have coincided with it. The follower must then go on.
+    async fn seal_if_owed(&self, stop: impl Future<Output = ()>) -> Option<Ending> {
+        if seal::is_owed(self.pair).await != Ok(true) {
+            return None;
+        }
+        tokio::select! {
+            biased;
+            () = stop => Some(Ending::Stopped),
+            () = seal::keep_trying(self.pair, &self.progress) => Some(Ending::Promoted),
+        }
+    }
+
     fn note<T>(&self, task: Task, result: &Result<T, StandbyError>) {
         match result {
             Ok(_) => self.progress.note(self.pair, task, None),
@@ -125,6 +164,7 @@ impl<R: Remote> Follower<'_, R> {
     /// The record and whether another follower is at work. None if it no longer belongs to this replication.
     async fn look(&self, peer: u64) -> Result<Option<(Record, bool)>, StandbyError> {
         let status = self.pair.status().await?;
+        self.record_seen.set(self.pair.clock.now());
         let record = status.record.filter(|record| record.role == self.pair.role && record.peer.cluster_id == peer);
         let Some(record) = record else { return Ok(None) };
         let has_rival = self.has_rival(&record, status.now_ms).await;
@@ -173,8 +213,17 @@ impl<R: Remote> Follower<'_, R> {
                 }
             };
             let result = match record.phase {
+                Phase::Promoted { .. } if record.is_contested() => {
+                    seal::keep_trying(pair, &self.progress).await;
+                    return Ok(Ending::Promoted);
+                }
+                Phase::Promoted { takeover: Takeover::Drained, .. } if self.options.reverses => {
+                    guard_former_source(pair, &self.progress, &record, Until::Unused).await;
+                    pair.sleep(REVERSE_AFTER).await;
+                    return Ok(Ending::Reversed);
+                }
                 Phase::Promoted { .. } => {
-                    let is_current = guard_former_source(pair, &self.progress, &record).await;
+                    let is_current = guard_former_source(pair, &self.progress, &record, Until::Stopped).await;
                     return Ok(if is_current { Ending::Promoted } else { Ending::Replaced });
                 }
                 Phase::Fencing | Phase::Drained | Phase::Aborting => {
@@ -202,7 +251,7 @@ impl<R: Remote> Follower<'_, R> {
     }
 
     async fn copy(&self) -> Result<(), StandbyError> {
-        let copied = copy(self.pair, &self.progress).await;
+        let copied = copy(self.pair, &self.progress, self.options.assumes_same_source).await;
         if copied.as_ref().is_err_and(StandbyError::may_pass) {
             self.note(Task::Replay, &copied);
             self.pair.sleep(COPY_RETRY_PAUSE).await;
@@ -279,6 +328,7 @@ impl<R: Remote> Follower<'_, R> {
             let now = self.pair.clock.now();
             *rest_until = now + REST_MAX.min((now - began) * PAUSE_PER_WORK);
         }
+        self.pair.etcd_revision_max.set(revision);
         is_continuous.send_replace(true);
         loop {
             // An open watch alone does not show that replaying works again.
@@ -323,8 +373,10 @@ impl<R: Remote> Follower<'_, R> {
         let leases = async || mirror::leases(pair, record, Ask::New).await;
         let accounts = async || mirror::accounts(pair, record, pair.record().await?.accounts_mark).await;
         let compaction = async || mirror::compaction(pair, record.epoch, compacted).await.map(|now| compacted = now);
+        let place = async || history::advance(pair, record.epoch).await.map(drop);
         tokio::select! {
             biased;
+            never = self.repeat(Task::Place, Duration::from_secs(1), is_continuous, place) => never,
             never = self.repeat(Task::Leases, Duration::from_secs(1), is_continuous, leases) => never,
             never = self.repeat(Task::Accounts, Duration::from_secs(3), is_continuous, accounts) => never,
             never = self.repeat(Task::Compaction, Duration::from_secs(3), is_continuous, compaction) => never,
@@ -357,15 +409,28 @@ impl<R: Remote> Follower<'_, R> {
         if self.pair.role == Role::Standby {
             return std::future::pending().await;
         }
+        let pair = self.pair;
+        // The etcd's revision when its source was lost.
+        let mut at_loss = None;
         loop {
-            self.note(Task::Renewal, &etcd::renew_all(self.pair).await);
-            self.pair.sleep(etcd::RENEW_EVERY).await;
+            if pair.clock.now() < self.record_seen.get() + SOURCE_LOST {
+                at_loss = None;
+            } else if let Some(Ok(head)) = pair.within(etcd::RENEW_EVERY, pair.standby.head()).await
+                && head.revision > pair.etcd_revision_max.get().max(*at_loss.get_or_insert(head.revision))
+            {
+                // An operator may have moved the clients without a promotion, and their locks must expire.
+                self.progress.note(pair, Task::Renewal, Some(ETCD_IN_USE.to_owned()));
+                pair.sleep(etcd::RENEW_EVERY).await;
+                continue;
+            }
+            self.note(Task::Renewal, &etcd::renew_all(pair).await);
+            pair.sleep(etcd::RENEW_EVERY).await;
         }
     }
 
     async fn keep_reporting(&self, peer: u64) -> Infallible {
         let pair = self.pair;
-        let is_working = std::cell::Cell::new(true);
+        let is_working = Cell::new(true);
         // Sampling has a loop of its own, so that a source that hangs does not silence the reports.
         let sample = async {
             let mut last = None;
@@ -412,7 +477,7 @@ impl<R: Remote> Follower<'_, R> {
         let pair = self.pair;
         self.progress.forget_troubles();
         match result {
-            Ok(Ending::Promoted | Ending::Replaced) => return,
+            Ok(Ending::Promoted | Ending::Replaced | Ending::Reversed) => return,
             Ok(Ending::Stopped) => {}
             Err(error) if error.difference().is_some() => {
                 if let Err(error) = pair.persist(LAST_PATIENCE, async || record_difference(pair, error).await).await {

@@ -23,18 +23,19 @@ fn hash_of(key: &[u8]) -> KeyHash {
 /// absence of their keys shows them.
 ///
 /// This also checks that the snapshot continues the standby's history. A source that was restored from an older backup
-/// must not overwrite what may be the last copy of the newer data.
+/// must not overwrite what may be the last copy of the newer data. Unless `is_same_source`, most keys must have survived.
 pub(super) async fn lost_deletions<R: Remote>(
     pair: &Pair<R>,
     snapshot: &mut R::Snapshot,
     prefix: &Bytes,
-    revision: i64,
-    floor: i64,
+    (revision, floor): (i64, i64),
+    is_same_source: bool,
 ) -> Result<Vec<KeyValue>, StandbyError> {
     let Compacted { newest, continuation } =
         compacted_part(snapshot, prefix, revision, floor).await.map_err(StandbyError::at_source)?;
-    let mut unmatched = newest.iter().filter(|version| !version.is_deletion && version.revision <= revision).count();
+    let mut unmatched = newest.iter().filter(|version| !version.is_deletion() && version.revision <= revision).count();
     let mut replaced = 0;
+    let (mut own_keys, mut survivors) = (0, 0);
     let mut deletions = Vec::new();
     let mut rest = scope::range_of(prefix);
     loop {
@@ -42,9 +43,12 @@ pub(super) async fn lost_deletions<R: Remote>(
         let (keys, more) = pair.persist(PATIENCE, read).await?;
         for own in &keys {
             let hash = hash_of(&own.key);
-            match newest.binary_search_by_key(&hash, |version| version.key).map(|at| &newest[at]) {
+            let found = newest.binary_search_by_key(&hash, |version| version.key).map(|at| &newest[at]);
+            own_keys += 1;
+            survivors += usize::from(found.is_ok_and(|version| version.created == own.create_revision));
+            match found {
                 Ok(version) if version.revision > revision => replaced += 1,
-                Ok(version) if !version.is_deletion => unmatched -= usize::from(version.revision == own.mod_revision),
+                Ok(version) if !version.is_deletion() => unmatched -= usize::from(version.revision == own.mod_revision),
                 Ok(_) | Err(_) => {
                     deletions.push(KeyValue {
                         key: own.key.clone(),
@@ -64,7 +68,10 @@ pub(super) async fn lost_deletions<R: Remote>(
         // Kontiki keeps the changes of the compacted revision. Older versions of etcd drop them if they are deletions.
         None => pair.source.is_kontiki(),
     };
-    let Some(sign) = sign_of_restore(unmatched, has_jumped, replaced + deletions.len()) else { return Ok(deletions) };
+    let Some(sign) = sign_of_restore(unmatched, has_jumped, replaced + deletions.len()) else {
+        let is_confirmed = is_same_source || own_keys == 0 || 2 * survivors > own_keys;
+        return if is_confirmed { Ok(deletions) } else { Err(StandbyError::SourceUnconfirmed(own_keys)) };
+    };
     // The pages were read at the standby's current revision, so they prove nothing if that has changed.
     if pair.persist(PATIENCE, async || pair.state().await).await?.revision != revision {
         pair.say("another follower has advanced the standby during the download");
@@ -101,7 +108,14 @@ struct Compacted {
 struct NewestVersion {
     key: KeyHash,
     revision: i64,
-    is_deletion: bool,
+    /// The revision that created the key, or zero for a deletion.
+    created: i64,
+}
+
+impl NewestVersion {
+    fn is_deletion(&self) -> bool {
+        self.created == 0
+    }
 }
 
 async fn compacted_part(
@@ -120,7 +134,8 @@ async fn compacted_part(
             }
             if scope::includes(prefix, version) {
                 let key = hash_of(&version.key);
-                newest.push(NewestVersion { key, revision: version.mod_revision, is_deletion: version.version == 0 });
+                let created = if version.version == 0 { 0 } else { version.create_revision };
+                newest.push(NewestVersion { key, revision: version.mod_revision, created });
             }
         }
         if versions.last().is_none_or(|last| last.mod_revision > floor) {

@@ -6,9 +6,12 @@
 //!
 //! - A [`Pair`] is the two stores, each behind the trait [`Remote`], which the simulator also implements.
 //! - [`follow`] sets the standby up (`attach`), `copy`s a snapshot, and replays the source's `changes`. It also
-//!   `mirror`s what has no revisions, `compare`s both sides, stores `reports`, and closes a `gap` in the history.
-//! - [`cutover`] raises a `fence` on the source, and promotes the standby. The follower then `guard`s the old etcd.
+//!   `mirror`s what has no revisions, `compare`s both sides, stores `reports`, and closes a `gap` in the source's `history`.
+//! - [`cutover`] raises a `fence` on the source, and promotes the standby. The follower then `guard`s the old etcd, or
+//!   tries to `seal` a source that was out of reach.
 //! - `etcd` writes to a standby that has only etcd's API.
+//! - [`routing`] tells a proxy which side its clients belong to.
+//! - `model` checks all this with a model checker.
 
 mod attach;
 mod changes;
@@ -21,15 +24,20 @@ mod fence;
 mod follow;
 mod gap;
 mod guard;
+mod history;
 mod mirror;
+#[cfg(test)]
+mod model;
 mod pair;
 mod reads;
 mod remote;
 mod reports;
+pub mod routing;
 mod scope;
+mod seal;
 
 pub use error::{HookError, Side, StandbyError};
-pub use etcd::is_marker;
+pub use etcd::{ForcedEtcd, is_marker, marker_for_export};
 pub use follow::{Ending, FollowOptions, follow};
 pub use pair::{Notice, Pair, status_of};
 pub use remote::{Activity, CallError, Changed, Head, Remote, Snapshot, SnapshotContents, Watch, Watched};

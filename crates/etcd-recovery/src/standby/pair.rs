@@ -14,6 +14,8 @@ use super::remote::{CallError, Head, Remote};
 
 /// The pause before a call is repeated.
 pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// The beginning of the role that marks an etcd from its forced promotion until its former source has been sealed.
+pub(super) const SUCCESSOR_PREFIX: &str = "kontiki-successor-of-";
 /// What a request has in addition to a part of a large command.
 const ENVELOPE_BYTES: usize = 64;
 
@@ -37,6 +39,8 @@ pub struct Pair<R> {
     notify: Box<dyn Fn(Notice)>,
     /// The largest request that the store with the record accepts.
     request_bytes_max: Cell<usize>,
+    /// An etcd standby that is at a later revision has had another writer. Zero while that is not known.
+    pub(super) etcd_revision_max: Cell<i64>,
 }
 
 /// The replication at one moment.
@@ -85,6 +89,18 @@ pub(super) async fn page_of(
     }
 }
 
+/// Checks that the flags name the cluster that the record is about.
+pub(super) async fn check_peer<R: Remote>(pair: &Pair<R>, record: &Record) -> Result<(), StandbyError> {
+    let peer = match pair.role {
+        Role::Standby => pair.source_head().await?,
+        Role::SourceOfEtcd => pair.standby.head().await.map_err(StandbyError::at_standby)?,
+    };
+    if peer.cluster_id != record.peer.cluster_id {
+        return Err(StandbyError::OtherPeer(record.peer.endpoints.escape_debug().to_string()));
+    }
+    Ok(())
+}
+
 impl<R: Remote> Pair<R> {
     /// Finds out which of the stores has the record. The source is asked only if the standby is an etcd.
     pub async fn connect(
@@ -94,15 +110,31 @@ impl<R: Remote> Pair<R> {
         entropy: Arc<dyn Entropy>,
         notify: Box<dyn Fn(Notice)>,
     ) -> Result<Pair<R>, StandbyError> {
-        let (role, status) = match status_of(&standby).await {
+        let is_successor = |roles: Vec<String>| roles.iter().any(|role| role.starts_with(SUCCESSOR_PREFIX));
+        let (role, limit) = match status_of(&standby).await {
             Err(CallError::Unsupported) => match status_of(&source).await {
                 Err(CallError::Unsupported) => return Err(StandbyError::NoKontiki),
-                status => (Role::SourceOfEtcd, status.map_err(StandbyError::at_source)?),
+                // A follower must be able to wait for a source that it has yet to seal.
+                Err(CallError::Unavailable(_)) if standby.role_names().await.is_ok_and(is_successor) => {
+                    (Role::SourceOfEtcd, u64::MAX)
+                }
+                status => (Role::SourceOfEtcd, status.map_err(StandbyError::at_source)?.request_bytes_max),
             },
-            status => (Role::Standby, status.map_err(StandbyError::at_standby)?),
+            status => (Role::Standby, status.map_err(StandbyError::at_standby)?.request_bytes_max),
         };
-        let request_bytes_max = Cell::new(usize::try_from(status.request_bytes_max).unwrap_or(usize::MAX));
-        Ok(Pair { source, standby, role, is_import: false, clock, entropy, notify, request_bytes_max })
+        let request_bytes_max = Cell::new(usize::try_from(limit).unwrap_or(usize::MAX));
+        let etcd_revision_max = Cell::default();
+        Ok(Pair {
+            source,
+            standby,
+            role,
+            is_import: false,
+            clock,
+            entropy,
+            notify,
+            request_bytes_max,
+            etcd_revision_max,
+        })
     }
 
     /// The store with the record.

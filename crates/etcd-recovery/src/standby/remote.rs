@@ -14,6 +14,9 @@ pub enum CallError {
     /// The store has rejected the call, for example because of its permissions or its quota.
     #[error("{0}")]
     Rejected(String),
+    /// The member's release, or its cluster's feature level, lacks this standby request.
+    #[error("{0}")]
+    TooOld(String),
     /// The call would create something that exists, or remove something that does not.
     #[error("the change has already been made")]
     AlreadyDone,
@@ -53,6 +56,14 @@ pub struct Activity {
     pub streams: u64,
     /// Requests about keys and leases since the members were started.
     pub requests: u64,
+    /// The bytes by which the fullest member is below its quota, among those whose NOSPACE alarm would replace a fence.
+    pub room_behind_fence: Option<u64>,
+    /// The same among all members that have a quota.
+    pub room: Option<u64>,
+    /// Requests for the list of members since they were started, other than this command's.
+    pub member_lists: u64,
+    /// Requests to the v2 API since then.
+    pub v2_requests: u64,
 }
 
 /// One message of a watch.
@@ -138,6 +149,16 @@ pub trait Remote {
 
     /// The users and roles as etcd's API shows them, which is without passwords.
     async fn listed_accounts(&self) -> Result<Accounts, CallError>;
+
+    /// The names of the roles.
+    async fn role_names(&self) -> Result<Vec<String>, CallError>;
+
+    /// True if every member's machine says that nothing is listening on the member's port.
+    async fn is_stopped(&self) -> bool;
+
+    /// Describes a response of any member that shows that the store may be accepting writes. A refused login or certificate
+    /// counts. With a `cluster`, the responses of other clusters do not.
+    async fn sign_of_life(&self, cluster: Option<u64>) -> Option<String>;
 
     /// Opens a watch on all keys, from this revision on.
     async fn watch(&self, from: i64) -> Result<Self::Watch, CallError>;

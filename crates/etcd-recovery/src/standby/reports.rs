@@ -39,6 +39,7 @@ pub(super) async fn record_difference<R: Remote>(pair: &Pair<R>, error: &Standby
 pub(super) enum Task {
     Replay,
     Source,
+    Place,
     Leases,
     Accounts,
     Compaction,

@@ -17,12 +17,13 @@ use kontiki_store::tenants::{ChangeLogAge, Host, OpenTenant, State};
 use kontiki_store::{Store, WatchStream};
 use kontiki_sync::Mutex;
 
+use super::comparison::Comparison;
 use super::directories::{Directories, Selected, branch_name};
 use super::member::Member;
 use crate::claim::Claim;
 use crate::error::BackupError;
-use crate::lineage::{Fit, Past};
 use crate::names::{RepositoryName, Timeline};
+use crate::past::{Fit, Past};
 use crate::recorder::{Position, Recorder};
 use crate::repository::Repository;
 use crate::shared::{BackupState, ChangeLog, Duty, TICK};
@@ -115,13 +116,14 @@ struct Queue {
 /// The change logs of the tenants that are open at a member.
 pub struct ChangeLogs {
     pub member: Arc<dyn Member>,
+    pub comparison: Arc<Comparison>,
     open: Mutex<BTreeMap<u64, Arc<Followed>>>,
     queue: Mutex<Queue>,
 }
 
 impl ChangeLogs {
-    pub fn new(member: Arc<dyn Member>) -> ChangeLogs {
-        ChangeLogs { member, open: Mutex::default(), queue: Mutex::default() }
+    pub fn new(member: Arc<dyn Member>, comparison: Arc<Comparison>) -> ChangeLogs {
+        ChangeLogs { member, comparison, open: Mutex::default(), queue: Mutex::default() }
     }
 
     /// `None` while the tenant is dormant.
@@ -336,7 +338,7 @@ impl ChangeLogs {
     }
 
     /// Saves the changes of a tenant, and records the outcome.
-    fn save(&self, host: &Host, followed: &Followed, interval: Duration) {
+    fn save(&self, host: &Arc<Host>, followed: &Followed, interval: Duration) {
         let id = followed.tenant.id;
         let began = self.member.process().now();
         let Some((store, record)) = followed.tenant.store().zip(host.record(id)) else { return };
@@ -345,7 +347,10 @@ impl ChangeLogs {
         let duty = state.duty();
         let position = std::mem::take(&mut followed.status.lock().position);
         let mut recorder = Recorder::at(&state, position);
-        let outcome = duty.map_or(Ok(None), |duty| write(&directories, &state, followed, &mut recorder, duty));
+        let outcome = duty.map_or(Ok(None), |duty| {
+            self.comparison.finish(&*self.member, host)?;
+            write(&directories, &state, followed, &mut recorder, duty)
+        });
         // After a leader change, the next leader takes over. The changes of a deleted tenant are missed by nobody.
         let is_serving = host.record(id).is_some_and(|record| record.state == State::Serving);
         let is_responsible = is_serving && state.duty() == duty && followed.tenant.store().is_some();

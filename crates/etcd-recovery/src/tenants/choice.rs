@@ -296,7 +296,7 @@ impl TenantBackups {
 }
 
 /// Whether this is the directory of the owner's scheduled backups.
-fn writes_to(owner: &Owner, repository: &Repository) -> bool {
+pub(super) fn writes_to(owner: &Owner, repository: &Repository) -> bool {
     let name = repository.name;
     let own = owner.tokens.as_ref().map_or(1, |tokens| tokens.branch);
     name.cluster == owner.id && name.branch.is_some_and(|branch| branch.number == own)

@@ -1,27 +1,32 @@
 //! Selects the directory to which a cluster writes a tenant's backups and change log.
 //!
-//! A copy of the cluster has the same tenant IDs. Whichever of the two first finds a backup or a claim with a
-//! [token](BackupTokens) that it has not issued moves to a new branch directory, so neither expires, continues or
-//! restores the other's files. A cluster also moves if the files have revisions that it lacks, as after a forced
-//! recovery.
+//! A directory belongs to one branch of one cluster lineage, which is the one that has the cluster's
+//! [settings](super::settings). After a forced recovery, or when the settings show that the cluster has a copy, every tenant
+//! therefore moves to a new directory, dormant or not. A tenant also moves if its directory has heads that it does not descend
+//! from, or a backup or a claim with a [token](BackupTokens) that its cluster has not issued.
 
 use std::sync::Arc;
 
 use kontiki_backups::destination::{Destination, Subdirectory};
+use kontiki_backups::heads::Ownership;
 use kontiki_store::Store;
-use kontiki_store::tenants::{BackupToken, BackupTokens, Host, Record, TenantError};
+use kontiki_store::tenants::{BackupToken, BackupTokens, ClusterBranch, Host, Record, TenantError};
 
+use super::cluster_branch::{self, Catalog, Cluster};
 use super::member::Member;
+use super::settings::SettingsDirectory;
 use crate::claim::Claim;
 use crate::error::BackupError;
-use crate::lineage::{Fit, Past};
 use crate::names::{Branch, RepositoryName};
+use crate::past::{Fit, Past};
 use crate::repository::{Backups, RECEIPT, Repository};
 use crate::save;
-use crate::shared::{BackupState, ChangeLog};
+use crate::shared::{BackupState, ChangeLog, ClusterCheck};
 
 /// Bounds the search for a token, which the backups of release 0.1.2 lack altogether.
 const RECEIPTS_READ_MAX: usize = 3;
+/// Two moves choose the same number once in this many times. The numbers then last for about 8,000 moves of a tenant.
+const SKIPPED_BRANCHES_MAX: u32 = 1 << 20;
 
 /// The directory of a tenant at a destination.
 pub fn directory(name: &str) -> String {
@@ -33,6 +38,13 @@ pub fn branch_name(id: u64, number: u32) -> RepositoryName {
     RepositoryName { cluster: id, branch: Some(Branch { lineage: id, number }) }
 }
 
+/// The number of a tenant's new branch. A copy of the cluster may move the tenant at the same time, even at another destination,
+/// and an unchanged tenant has the same history in both. Only chance can keep their directories apart.
+fn branch_number_from(lowest: u32, random: u64) -> u32 {
+    let skipped = u32::try_from(random % u64::from(SKIPPED_BRANCHES_MAX)).expect("less than a u32");
+    lowest.saturating_add(skipped)
+}
+
 /// The token of the newest backup that has a readable one. A corrupt receipt must not stop the backups.
 fn newest_token(repository: &Repository, backups: &Backups) -> Option<BackupToken> {
     let scheduled = backups.good.iter().rev().filter(|backup| backup.name.timeline.is_some());
@@ -42,7 +54,7 @@ fn newest_token(repository: &Repository, backups: &Backups) -> Option<BackupToke
 /// The directories of one tenant.
 pub struct Directories<'s> {
     pub member: &'s dyn Member,
-    pub host: &'s Host,
+    pub host: &'s Arc<Host>,
     pub record: &'s Arc<Record>,
 }
 
@@ -80,9 +92,38 @@ impl Directories<'_> {
             started_ms: 0,
             log: log.cloned().unwrap_or_else(|| Arc::new(ChangeLog::new(process, 0, 0))),
             tenant: Some(Arc::clone(self.record)),
+            cluster_check: self.cluster_check(),
+            tenants_check: None,
             stopping: Default::default(),
             progress: Default::default(),
         }
+    }
+
+    /// A tenant's own heads do not show that a copy has taken over the settings, and writes to the other tenants' directories.
+    fn cluster_check(&self) -> Option<ClusterCheck> {
+        let (cluster_id, lineage) = self.member.cluster()?;
+        let process = self.member.process().clone();
+        let destination = Arc::clone(&self.member.schedule().destination);
+        let host = Arc::clone(self.host);
+        let member_id = self.member.id();
+        let id = self.record.id;
+        Some(Box::new(move || {
+            let own = cluster_branch::own(&host, lineage);
+            let catalog = Catalog { process: &process, host: &host, member_id };
+            let ownership = SettingsDirectory::of(&destination, cluster_id, own).heads().ownership(&catalog)?;
+            Ok(ownership != Ownership::Foreign && host.backup_tokens(id).belongs_to(own))
+        }))
+    }
+
+    /// The cluster's own branch, as far as this member knows.
+    pub fn cluster_branch(&self) -> Option<ClusterBranch> {
+        let (_, lineage) = self.member.cluster()?;
+        Some(cluster_branch::own(self.host, lineage))
+    }
+
+    /// Whether the directory was selected before a forced recovery, or before the cluster parted from a copy.
+    pub fn is_of_other_branch(&self) -> bool {
+        self.cluster_branch().is_some_and(|own| !self.tokens().belongs_to(own))
     }
 
     /// Whether another copy of the cluster has written the newest of these backups.
@@ -91,40 +132,54 @@ impl Directories<'_> {
     }
 
     /// Chooses the directory for the next files, and commits that choice together with a new token. Returns `None` if
-    /// another writer of this cluster has just moved to a new branch.
+    /// the cluster is moving to a new branch, or another of its writers has just moved the tenant. The member must have
+    /// finished its [comparison](super::comparison).
     pub fn select(&self, state: &BackupState) -> Result<Option<Selected>, BackupError> {
         let process = self.member.process();
         let id = self.record.id;
+        let Some(own) = Cluster::own(self.member, self.host) else { return Ok(None) };
+        let cluster = own.branch;
         let repository = self.current();
         let backups = repository.backups()?;
         let mut found = Claim::tokens(&repository)?;
         found.extend(newest_token(&repository, &backups));
         // After this, the member knows the token of every listed file that this cluster has written.
-        process.wait(self.host.catch_up())??;
+        if own.is_lost()? {
+            return own.leave().map(|()| None);
+        }
         let tokens = self.tokens();
-        if branch_name(id, tokens.branch) != repository.name {
+        if self.cluster_branch() != Some(cluster) || branch_name(id, tokens.branch) != repository.name {
             return Ok(None);
         }
-        if !found.into_iter().any(|token| tokens.is_foreign(token)) {
+        if !self.is_of_other_branch() && !found.into_iter().any(|token| tokens.is_foreign(token)) {
             let mut receipts = backups.good.iter().rev().map(|backup| repository.backup_path(&backup.name, RECEIPT));
             repository.destination.check_key(&mut receipts)?;
             let past = Past::of(state, &repository)?;
             if past.fit != Fit::Diverged {
-                let token = process.wait(self.host.issue_backup_token(id, tokens.branch))?;
+                let token = process.wait(self.host.issue_backup_token(id, tokens.branch, Some(cluster)))?;
                 let is_current = self.current().name == repository.name;
                 return Ok(is_current.then_some(Selected { repository, token, past: Some(past) }));
             }
         }
-        let branch = Branch::after(id, &Repository::branches(&self.destination(), id, id)?);
-        let token = process.wait(self.host.issue_backup_token(id, branch.number))??;
+        let unused = Branch::after(id, &Repository::branches(&self.destination(), id, id)?).number;
+        // The present directory may have no files yet, or only at another destination.
+        let lowest = unused.max(tokens.branch.saturating_add(u32::from(tokens.has_directory())));
+        let number = branch_number_from(lowest, process.entropy.draw());
+        process.wait(self.host.catch_up())??;
+        if self.tokens() != tokens {
+            return Ok(None); // the listing may have the directory that another writer of this cluster has just chosen
+        }
+        let token = process.wait(self.host.move_backups(id, tokens.branch, number, cluster))??;
         let chosen = self.current();
-        tracing::warn!(
-            tenant = self.record.name,
-            from = repository.show(),
-            to = chosen.show(),
-            "the tenant's newest backup files were written by a copy of this cluster, or before a forced recovery; \
-             continuing in a new backup directory"
-        );
+        if chosen.name != repository.name && tokens.has_directory() {
+            tracing::warn!(
+                tenant = self.record.name,
+                from = repository.show(),
+                to = chosen.show(),
+                "the tenant's backups are shared with a copy of this cluster, or are from before a forced recovery; \
+                 continuing in a new backup directory"
+            );
+        }
         Ok(Some(Selected { repository: chosen, token: Ok(token), past: None }))
     }
 }

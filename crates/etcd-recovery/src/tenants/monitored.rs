@@ -50,6 +50,14 @@ impl<S: Subject<Backup = Backup>> Subject for Monitored<'_, S> {
         Ok(backup)
     }
 
+    fn periods(&self, backup: &Backup) -> String {
+        self.subject.periods(backup)
+    }
+
+    fn oldest_ms(&self, backup: &Backup) -> Result<Option<u64>, S::Error> {
+        self.subject.oldest_ms(backup)
+    }
+
     fn expire(&self, retention: Retention, newest: &Backup) -> Result<(), S::Error> {
         self.subject.expire(retention, newest)
     }

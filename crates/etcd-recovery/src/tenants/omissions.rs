@@ -10,11 +10,12 @@ use kontiki_backups::destination::{Destination, Subdirectory};
 use kontiki_code_size::{ColdSort, CollectTree};
 use kontiki_store::tenants::{check_name, lineage};
 
-use super::directories::directory;
-use super::restore::{SavedCluster, cluster_of, newest_settings};
-use super::settings::{SavedSettings, SettingsDirectory};
+use super::directories::{branch_name, directory};
+use super::restore::{RestoreError, RestorePoint, SavedCluster, cluster_of, newest_settings};
+use super::settings::{SavedSettings, SavedTenant, SettingsDirectory};
 use crate::error::BackupError;
-use crate::names::BackupName;
+use crate::names::{BackupName, RepositoryName};
+use crate::plan::Target;
 use crate::repository::Repository;
 
 /// The default of `--backup-interval`, at which the settings are renewed.
@@ -36,6 +37,9 @@ pub struct Omissions {
     pub unlisted: BTreeMap<String, BackupName>,
     /// The names of the other tenants that have backups, and that the settings do not mention.
     pub unmentioned: BTreeSet<String>,
+    /// For the names of served tenants, a branch that no cluster's settings name any more. A cluster leaves a tenant's branch
+    /// if that has changes which the cluster lacks.
+    pub left_branches: BTreeMap<String, RepositoryName>,
     /// The lineages of the tenants that the receiving cluster has or once had, if it saves its settings here.
     pub received: BTreeSet<u64>,
     /// A tenant's file from after this time suggests that the settings are stale.
@@ -54,6 +58,8 @@ impl Omissions {
     ) -> Result<Omissions, BackupError> {
         let mut found = Omissions::default();
         let mut others = newest_settings(destination, &mut found.unreadable);
+        let tenants = others.iter().chain(chosen).flat_map(|cluster| &cluster.settings.tenants);
+        let named: BTreeSet<RepositoryName> = tenants.map(|tenant| branch_name(tenant.id, tenant.branch)).collect_set();
         others.retain(|other| chosen.is_none_or(|chosen| chosen.name != other.name));
         let own = others.iter().filter(|other| other.has_lineage(receiver.lineage));
         found.received = own.flat_map(|own| &own.settings.tenants).map(|tenant| lineage(tenant.id)).collect_set();
@@ -80,9 +86,33 @@ impl Omissions {
                 }
             }
         }
+        for tenant in chosen.settings.served() {
+            match left_branch(destination, tenant, &named) {
+                Ok(branch) => found.left_branches.extend(branch.map(|branch| (tenant.name.clone(), branch))),
+                Err(problem) => found.unreadable.push(problem),
+            }
+        }
         found.unmentioned.retain(|name| !found.unlisted.contains_key(name));
         Ok(found)
     }
+}
+
+/// A branch of a tenant that is not among the `named` ones. Release 0.1.3 also made such directories without a reason, but they
+/// have no heads.
+fn left_branch(
+    whole: &Arc<dyn Destination>,
+    tenant: &SavedTenant,
+    named: &BTreeSet<RepositoryName>,
+) -> Result<Option<RepositoryName>, BackupError> {
+    let destination: Arc<dyn Destination> = Arc::new(Subdirectory::new(whole, &directory(&tenant.name)));
+    for name in Repository::branches(&destination, tenant.id, tenant.id)? {
+        let repository = Repository::new(&destination, name);
+        // The first backup in a new directory may have been interrupted.
+        if !named.contains(&name) && repository.heads().exist()? && !repository.backups()?.good.is_empty() {
+            return Ok(Some(name));
+        }
+    }
+    Ok(None)
 }
 
 /// The newest backup up to `until` in each directory under a name, with its tenant's ID. The oldest comes first.
@@ -102,16 +132,12 @@ fn newest_backups(
     Ok(found)
 }
 
-/// The names of the tenants that some settings list as served, and that have no complete backup.
-pub fn without_backups(
+/// The tenants that some settings list as served, and whose latest state a restore of all tenants could not find.
+pub fn not_restorable(
     destination: &Arc<dyn Destination>,
     settings: &SavedSettings,
-) -> Result<Vec<String>, BackupError> {
-    let mut names = Vec::new();
-    for tenant in settings.served() {
-        if newest_backups(destination, &tenant.name, u64::MAX, |id| lineage(id) != lineage(tenant.id))?.is_empty() {
-            names.push(tenant.name.clone());
-        }
-    }
-    Ok(names)
+    now: u64,
+) -> Vec<(String, RestoreError)> {
+    let problem = |tenant: &SavedTenant| RestorePoint::of_saved(destination, tenant, Target::Latest, now).err();
+    settings.served().filter_map(|tenant| Some((tenant.name.clone(), problem(tenant)?))).collect()
 }

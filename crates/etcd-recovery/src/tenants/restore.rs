@@ -1,5 +1,6 @@
 //! Plans the restore of one tenant, or of all tenants of a cluster: which backup, which changes and which settings.
 
+use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
@@ -7,13 +8,15 @@ use std::sync::Arc;
 use kontiki_backups::destination::Destination;
 use kontiki_backups::time;
 use kontiki_code_size::{ColdSort, CollectTree};
+use kontiki_history::Place;
 use kontiki_kv::Reader;
 use kontiki_store::tenants::{RestoredSettings, lineage, replay_snapshot};
 use kontiki_store::{SnapshotError, SnapshotFile, SnapshotStream};
 use kontiki_world::Disk;
 
-use super::choice::{ChoiceError, Owner, TenantBackups};
+use super::choice::{ChoiceError, Owner, TenantBackups, writes_to};
 use super::directories::branch_name;
+use super::manual_sets::ManualSets;
 use super::settings::{SavedSettings, SavedTenant, SettingsDirectory};
 use crate::error::BackupError;
 use crate::names::{BackupName, RepositoryName};
@@ -34,6 +37,17 @@ pub enum RestoreError {
          log anyway, also add --latest, --time or --revision"
     )]
     ChangesOfCopy { directory: String, backup: BackupName },
+    #[error(
+        "the files in {directory} may be from a copy of this cluster, or from before a rollback of its disks or a forced \
+         recovery. To restore them anyway, use --backup {backup}. To replay the change log, also add --latest, --time or \
+         --revision"
+    )]
+    OtherHistory { directory: String, backup: BackupName },
+    #[error(
+        "the tenant was deleted or replaced, but another copy of the cluster has gone on serving it, and may have \
+         written the newest files in {directory}. To restore those files anyway, use --backup {backup} --latest"
+    )]
+    ContinuedElsewhere { directory: String, backup: BackupName },
     #[error("several clusters or cluster lineages have saved tenants at this destination. Choose one:{}", describe(.0))]
     SeveralClusters(Vec<SavedCluster>),
     #[error(
@@ -41,6 +55,12 @@ pub enum RestoreError {
          look for its earlier backups, run `kontiki tenant restore {name} --from DESTINATION`"
     )]
     NotBackedUp { name: String },
+    #[error(
+        "its newest backup, from {}, was taken without the other tenants, possibly from a copy of the cluster. Choose a \
+         backup from `kontiki backup now --all` with --backup, or a time that scheduled backups cover with --time",
+        time::show(*.time_ms)
+    )]
+    LoneBackup { time_ms: u64 },
     #[error(
         "cannot restore {target}: {}. The earlier backups are of a tenant that may already have been replaced or lost \
          at that time. Choose a later time, or restore that tenant's last state with --backup {earlier} --latest",
@@ -103,6 +123,39 @@ impl SavedCluster {
             destination: destination.show(""),
             which: format!(" of cluster {}", self.name),
         })
+    }
+
+    /// The settings that `backup now --all` has saved for a lineage, by the name of the default tenant's backup.
+    pub fn manual(
+        destination: &Arc<dyn Destination>,
+        default: RepositoryName,
+    ) -> Result<BTreeMap<String, SavedCluster>, BackupError> {
+        let mut found = BTreeMap::new();
+        let Some(branch) = default.branch else { return Ok(found) };
+        for name in SettingsDirectory::branches(destination, default.cluster, branch.lineage)? {
+            let directory = SettingsDirectory::new(destination, name);
+            for file in directory.files()?.whole {
+                let Some(settings) = directory.read_if_readable(&file)? else { continue };
+                if let Some(manual) = &settings.manual {
+                    found.insert(manual.default.clone(), SavedCluster { name, time: file.time, settings });
+                }
+            }
+        }
+        Ok(found)
+    }
+
+    /// The backups that `backup now --all` has taken of this cluster.
+    pub fn manual_sets(
+        &self,
+        destination: &Arc<dyn Destination>,
+        until: Option<u64>,
+    ) -> Result<ManualSets, BackupError> {
+        ManualSets::of(&[SettingsDirectory::new(destination, self.name)], until.unwrap_or(u64::MAX))
+    }
+
+    /// The branches of the default tenant that belong to these settings. Release 0.1.3 does not record them.
+    pub fn default_branches(&self, destination: &Arc<dyn Destination>) -> Result<Vec<u32>, BackupError> {
+        Ok(SettingsDirectory::new(destination, self.name).files()?.default_branches)
     }
 
     /// The cluster that `chosen` names, or else the only one besides the lineage `own`, into which tenants are restored.
@@ -196,6 +249,30 @@ impl RestorePoint {
         narrow(&mut listed, target)?;
         let (repository, backup) = listed.choose(None, None)?;
         RestorePoint::from_backup(repository, backup, Some(target), false, now)
+    }
+
+    /// The backup of a tenant that was taken together with some settings.
+    pub fn of_manual(
+        destination: &Arc<dyn Destination>,
+        settings: &SavedSettings,
+        tenant: &SavedTenant,
+        now: u64,
+    ) -> Result<RestorePoint, RestoreError> {
+        let name = settings.manual.as_ref().and_then(|manual| manual.tenants.get(&tenant.name));
+        let name = name.ok_or_else(|| RestoreError::NotBackedUp { name: tenant.name.clone() })?;
+        let mut listed = TenantBackups::list(destination, &tenant.name)?;
+        listed.retain_directories(|name| *name == branch_name(tenant.id, tenant.branch));
+        let (repository, backup) = listed.choose(None, Some(name))?;
+        RestorePoint::from_backup(repository, backup, None, true, now)
+    }
+
+    /// The same point for a restore of the whole cluster, which never starts from a manual backup outside of its sets.
+    pub fn within(self, sets: &ManualSets, now: u64) -> Result<RestorePoint, RestoreError> {
+        let base = self.chain.base.name;
+        let Some(target) = self.target.filter(|_| sets.is_lone(&base)) else { return Ok(self) };
+        let files = (&self.repository.backups()?.good[..], &self.repository.segments()?.whole[..]);
+        let chain = sets.chain_reaching(base.revision, target, files, now);
+        Ok(RestorePoint { chain: chain.ok_or(RestoreError::LoneBackup { time_ms: base.time })?, ..self })
     }
 
     /// Unless `is_named`, an earlier backup than this one may become the start.
@@ -332,7 +409,15 @@ impl TenantPlan {
         if own.is_none() && request.cluster.is_none() {
             clusters = newest_settings(destination, &mut unreadable);
             if named.is_none() {
-                check_single_cluster(&listed, id, &clusters)?;
+                check_single_cluster(&listed, id, owner, &clusters)?;
+            }
+        }
+        if own.is_none() && named.is_none() {
+            let all =
+                if request.cluster.is_some() { &newest_settings(destination, &mut unreadable) } else { &clusters };
+            let chosen = clusters.first().filter(|_| request.cluster.is_some());
+            if is_continued_elsewhere(repository.name, chosen, all) {
+                return Err(RestoreError::ContinuedElsewhere { directory: repository.show(), backup: backup.name });
             }
         }
         if let Some(owner) = own.filter(|_| named.is_none())
@@ -364,6 +449,26 @@ impl TenantPlan {
         let tenant = saved.and_then(|saved| saved.successor(name, id));
         let settings = saved.zip(tenant).map(|(saved, tenant)| saved.restored(tenant));
         Ok(TenantPlan { point, settings, deleted_ms: tenant.and_then(|tenant| tenant.deleted_ms), unreadable })
+    }
+
+    /// The places from which the owner must descend before these files count as its own. Its tokens do not prove that: a cluster
+    /// that has been copied goes on writing under a claim that the copy knows too. Get the owner's history afterwards.
+    pub fn places_to_confirm(&self, request: &Request<'_>) -> Result<Vec<Place>, BackupError> {
+        let RestorePoint { repository, chain, .. } = &self.point;
+        let is_taken_for_own = request.owner.is_some_and(|owner| writes_to(owner, repository));
+        if !is_taken_for_own || request.backup.is_some() {
+            return Ok(Vec::new());
+        }
+        // A directory with only manual backups has no claims. Its files may be newer than a cluster that was restored from it.
+        if chain.base.name.timeline.is_none() && repository.backups()?.oldest_scheduled_ms().is_none() {
+            return Ok(Vec::new());
+        }
+        Ok(repository.heads().last_places()?)
+    }
+
+    /// The error if the owner does not descend from those places.
+    pub fn other_history(&self) -> RestoreError {
+        RestoreError::OtherHistory { directory: self.point.repository.show(), backup: self.point.chain.base.name }
     }
 }
 
@@ -451,8 +556,14 @@ fn check_not_replaced(
 
 /// A tenant keeps its lineage when it is restored into another cluster, which may be a rehearsal. The newest backup of
 /// a lineage is therefore not necessarily the one that the operator means.
-fn check_single_cluster(listed: &TenantBackups, id: u64, clusters: &[SavedCluster]) -> Result<(), RestoreError> {
-    let ids = listed.backups().map(|(directory, _)| directory.cluster);
+fn check_single_cluster(
+    listed: &TenantBackups,
+    id: u64,
+    owner: Option<&Owner>,
+    clusters: &[SavedCluster],
+) -> Result<(), RestoreError> {
+    // The owner may have no backup from before the target, and yet be the only tenant that tells its cluster from a copy.
+    let ids = listed.backups().map(|(directory, _)| directory.cluster).chain(owner.map(|owner| owner.id));
     let related: BTreeSet<u64> = ids.filter(|other| lineage(*other) == lineage(id)).collect_set();
     let mut found: Vec<&SavedCluster> = related.into_iter().filter_map(|id| cluster_of(id, clusters)).collect();
     found.cold_sort_by_key(|cluster| (cluster.time, cluster.name));
@@ -461,4 +572,18 @@ fn check_single_cluster(listed: &TenantBackups, id: u64, clusters: &[SavedCluste
         return Err(RestoreError::SeveralClusters(found.into_iter().cloned().collect()));
     }
     Ok(())
+}
+
+/// Whether a cluster has stopped serving a tenant while a copy of that cluster still serves it from this directory. Only the
+/// `chosen` cluster counts as the former, if there is one.
+fn is_continued_elsewhere(directory: RepositoryName, chosen: Option<&SavedCluster>, all: &[SavedCluster]) -> bool {
+    let serves =
+        |cluster: &SavedCluster| cluster.settings.served().any(|it| branch_name(it.id, it.branch) == directory);
+    let lineage_of = |cluster: &SavedCluster| cluster.name.branch.map(|branch| branch.lineage);
+    let has_copy = |cluster: &SavedCluster| {
+        // Another lineage never writes to this directory.
+        let mut copies = all.iter().filter(|other| lineage_of(other) == lineage_of(cluster));
+        cluster.settings.lists(directory.cluster) && !serves(cluster) && copies.any(serves)
+    };
+    chosen.map_or_else(|| all.iter().any(has_copy), has_copy)
 }

@@ -3,163 +3,32 @@
 //! Each file lists all tenants, so the newest one alone says which tenants a lost cluster had. Every cluster lineage has
 //! a directory of its own, which a new cluster at the same destination never touches.
 
-use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
 use kontiki_backups::destination::{Destination, PART, Subdirectory};
+use kontiki_backups::heads::Heads;
 use kontiki_backups::time;
-use kontiki_code_size::{ColdSort, CollectTree};
-use kontiki_store::tenants::{BackupToken, Host, Identities, Limits, RestoredSettings, State, check_name, lineage};
+use kontiki_code_size::ColdSort;
+use kontiki_store::tenants::{BackupToken, BackupTokens, ClusterBranch, check_name};
+pub use kontiki_store::tenants::{SavedSettings, SavedTenant};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use super::choice::{ChoiceError, TenantBackups};
-use super::directories::directory;
 use crate::error::BackupError;
-use crate::names::RepositoryName;
+use crate::names::{Branch, RepositoryName};
 use crate::repository::Repository;
 
 /// The directory at a destination that has the settings of all clusters.
 const DIRECTORY: &str = "tenant-settings";
 const EXTENSION: &str = ".settings";
 const FORMAT: u64 = 1;
-/// Most tenants that stay listed as deleted after the cluster has forgotten them.
-const FORGOTTEN_MAX: usize = 10_000;
-
-/// A tenant in a file of settings.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SavedTenant {
-    pub id: u64,
-    pub name: String,
-    /// When it was deleted or replaced.
-    pub deleted_ms: Option<u64>,
-    /// The number of the branch directory that has its backups.
-    pub branch: u32,
-    /// Its port numbers at all members.
-    pub ports: BTreeSet<u16>,
-    pub limits: Limits,
-    pub admits: BTreeSet<String>,
-}
-
-/// The content of a file.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SavedSettings {
-    /// In the order of their IDs.
-    pub tenants: Vec<SavedTenant>,
-    /// Which certificates belong to which tenant.
-    #[serde(default)]
-    pub identities: Identities,
-}
-
-impl SavedSettings {
-    /// The settings as a member knows them.
-    pub fn of(host: &Host) -> SavedSettings {
-        let mut tenants = Vec::new();
-        for record in host.records() {
-            let deleted_ms = match record.state {
-                State::Serving => None,
-                State::Deleted { since_ms, .. } => Some(since_ms),
-                State::Restoring { .. } => continue,
-            };
-            tenants.push(SavedTenant {
-                id: record.id,
-                name: record.name.clone(),
-                deleted_ms,
-                branch: host.backup_tokens(record.id).branch,
-                ports: record.port.map(|position| host.port_numbers(position)).unwrap_or_default(),
-                limits: record.limits,
-                admits: record.admits.clone(),
-            });
-        }
-        SavedSettings { tenants, identities: host.identities() }
-    }
-
-    /// Default settings for every tenant that has a backup, for destinations without saved settings. Also returns the
-    /// names for which only the operator can choose a backup.
-    pub fn guess(whole: &Arc<dyn Destination>) -> Result<(SavedSettings, Vec<(String, ChoiceError)>), BackupError> {
-        let mut settings = SavedSettings::default();
-        let mut unclear = Vec::new();
-        for name in whole.list(&directory(""))?.directories.into_iter().filter(|name| check_name(name).is_ok()) {
-            match TenantBackups::list(whole, &name)?.choose(None, None) {
-                Ok((repository, _)) => settings.tenants.push(SavedTenant {
-                    id: repository.name.cluster,
-                    name,
-                    deleted_ms: None,
-                    branch: repository.name.branch.map_or(1, |branch| branch.number),
-                    ports: BTreeSet::new(),
-                    limits: Limits::default(),
-                    admits: BTreeSet::new(),
-                }),
-                Err(problem) => unclear.push((name, problem)),
-            }
-        }
-        settings.tenants.cold_sort_by_key(|tenant| tenant.id);
-        Ok((settings, unclear))
-    }
-
-    /// Adds the tenants of an earlier file that the cluster has removed since. Their backups outlive them, and a
-    /// restore must be able to say that they were deleted.
-    pub(super) fn remember(&mut self, earlier: &SavedSettings, now: u64) {
-        let known: BTreeSet<u64> = self.tenants.iter().map(|tenant| tenant.id).collect_set();
-        let mut forgotten: Vec<SavedTenant> =
-            earlier.tenants.iter().filter(|tenant| !known.contains(&tenant.id)).cloned().collect();
-        for tenant in &mut forgotten {
-            tenant.deleted_ms.get_or_insert(now);
-        }
-        forgotten.cold_sort_by_key(|tenant| std::cmp::Reverse(tenant.deleted_ms));
-        forgotten.truncate(FORGOTTEN_MAX);
-        self.tenants.extend(forgotten);
-        self.tenants.cold_sort_by_key(|tenant| tenant.id);
-    }
-
-    /// The tenants that were not deleted.
-    pub fn served(&self) -> impl Iterator<Item = &SavedTenant> {
-        self.tenants.iter().filter(|tenant| tenant.deleted_ms.is_none())
-    }
-
-    /// The names of deleted tenants that no other tenant has taken.
-    pub fn deleted_names(&self) -> BTreeSet<&str> {
-        let served: BTreeSet<&str> = self.served().map(|tenant| tenant.name.as_str()).collect_set();
-        self.tenants.iter().map(|tenant| tenant.name.as_str()).filter(|name| !served.contains(name)).collect_set()
-    }
-
-    pub fn lists(&self, id: u64) -> bool {
-        self.tenants.iter().any(|tenant| tenant.id == id)
-    }
-
-    /// The last tenant with this name that has the ID, or that descends from the same tenant through restores.
-    pub fn successor(&self, name: &str, id: u64) -> Option<&SavedTenant> {
-        let related = self.tenants.iter().filter(|tenant| tenant.name == name && lineage(tenant.id) == lineage(id));
-        related.max_by_key(|tenant| tenant.deleted_ms.unwrap_or(u64::MAX))
-    }
-
-    /// What a restore gives back to one of the tenants.
-    pub fn restored(&self, tenant: &SavedTenant) -> RestoredSettings {
-        let identify = |other: &SavedTenant| (other.name.clone(), lineage(other.id));
-        let is_served = tenant.deleted_ms.is_none();
-        // The port of a deleted tenant may have gone to a tenant that has yet to be restored.
-        let is_reassigned = !is_served && self.served().any(|other| !other.ports.is_disjoint(&tenant.ports));
-        RestoredSettings {
-            lineage: lineage(tenant.id),
-            ports: if is_reassigned { BTreeSet::new() } else { tenant.ports.clone() },
-            requires_port: false,
-            limits: tenant.limits,
-            identities: self.identities.of_tenants(|name| name == tenant.name),
-            // The names in a deleted tenant's list may have passed to other customers since.
-            admits: self
-                .served()
-                .filter(|other| is_served && tenant.admits.contains(&other.name))
-                .map(identify)
-                .collect_map(),
-            admitted_by: self
-                .served()
-                .filter(|other| is_served && other.admits.contains(&tenant.name))
-                .map(identify)
-                .collect_map(),
-        }
-    }
-}
+/// The beginning of the name of a file that says which branch of the default tenant the settings belong to.
+const DEFAULT_BRANCH: &str = "default-";
+/// The branch of a tenant that has no directory of this cluster yet.
+pub(super) const NO_BRANCH: u32 = 0;
+/// Bounds the search for a readable file from which deleted tenants are carried over.
+const FILES_READ_MAX: usize = 3;
 
 /// The name of a file. Files are ordered by the serial numbers of their tokens, because clocks can jump.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -193,6 +62,15 @@ pub struct SettingsFiles {
     pub whole: Vec<SettingsName>,
     /// Those whose writes were interrupted, or are in progress.
     pub unfinished: Vec<SettingsName>,
+    /// The branches of the default tenant to which the same cluster has written at this destination.
+    pub default_branches: Vec<u32>,
+}
+
+impl SettingsFiles {
+    /// Whether another cluster than the one with these tokens has written the newest file.
+    pub fn is_foreign(&self, tokens: &BackupTokens) -> bool {
+        self.whole.last().is_some_and(|file| tokens.is_foreign(file.token))
+    }
 }
 
 /// The directory with the settings of one cluster lineage.
@@ -207,11 +85,36 @@ impl SettingsDirectory {
         SettingsDirectory { destination: Arc::new(Subdirectory::new(whole, DIRECTORY)), name }
     }
 
+    /// The directory of one branch of a cluster.
+    pub fn of(whole: &Arc<dyn Destination>, cluster: u64, ClusterBranch { lineage, number }: ClusterBranch) -> Self {
+        SettingsDirectory::new(whole, RepositoryName { cluster, branch: Some(Branch { lineage, number }) })
+    }
+
+    /// The names of the directories of one lineage, in order.
+    pub fn branches(
+        whole: &Arc<dyn Destination>,
+        cluster: u64,
+        lineage: u64,
+    ) -> Result<Vec<RepositoryName>, BackupError> {
+        let destination: Arc<dyn Destination> = Arc::new(Subdirectory::new(whole, DIRECTORY));
+        Repository::branches(&destination, cluster, lineage)
+    }
+
+    /// The record of whose files it has. The places are those of the tenant directory.
+    pub fn heads(&self) -> Heads<'_> {
+        Heads::of(&*self.destination, &self.name.to_string())
+    }
+
     /// The directories of all clusters at a destination.
     pub fn all(whole: &Arc<dyn Destination>) -> Result<Vec<SettingsDirectory>, BackupError> {
         let destination: Arc<dyn Destination> = Arc::new(Subdirectory::new(whole, DIRECTORY));
         let names = Repository::all(&destination)?;
         Ok(names.into_iter().map(|name| SettingsDirectory { destination: Arc::clone(&destination), name }).collect())
+    }
+
+    /// Its path in the whole destination.
+    pub(super) fn location(&self) -> String {
+        format!("{DIRECTORY}/{}", self.name)
     }
 
     pub(super) fn path(&self, file: &SettingsName) -> String {
@@ -228,13 +131,27 @@ impl SettingsDirectory {
         for (file, _) in self.destination.list(&format!("{}/", self.name))?.files {
             files.whole.extend(SettingsName::read(&file));
             files.unfinished.extend(file.strip_suffix(PART).and_then(SettingsName::read));
+            files.default_branches.extend(file.strip_prefix(DEFAULT_BRANCH).and_then(|it| it.parse::<u32>().ok()));
         }
         files.whole.cold_sort_by_key(|file| (file.token.serial, file.time));
         Ok(files)
     }
 
+    /// Records that the cluster of these settings writes the default tenant's backups to this branch.
+    pub(super) fn name_default_branch(&self, number: u32) -> Result<(), BackupError> {
+        match self.destination.write(&format!("{}/{DEFAULT_BRANCH}{number}", self.name), b"\n") {
+            // Another member may have written the same file at the same time.
+            Err(_) if self.files().is_ok_and(|files| files.default_branches.contains(&number)) => Ok(()),
+            written => Ok(written?),
+        }
+    }
+
     /// Reads a file, and checks that it is intact.
     pub fn read(&self, file: &SettingsName) -> Result<SavedSettings, BackupError> {
+        self.read_with_header(file).map(|(_, settings)| settings)
+    }
+
+    fn read_with_header(&self, file: &SettingsName) -> Result<(Header, SavedSettings), BackupError> {
         let bytes = self.destination.read_all(&self.path(file))?;
         let corrupt = || BackupError::CorruptSettings { path: self.show(file) };
         let text = std::str::from_utf8(&bytes).map_err(|_| corrupt())?;
@@ -251,13 +168,82 @@ impl SettingsDirectory {
         if settings.tenants.iter().any(|tenant| check_name(&tenant.name).is_err()) {
             return Err(corrupt());
         }
-        Ok(settings)
+        Ok((header, settings))
+    }
+
+    /// The timeline of the tenant directory in which the newest scheduled file was written, if that can be read.
+    pub(super) fn newest_timeline(&self) -> Result<Option<u64>, BackupError> {
+        let timeline = |file: &SettingsName| self.read_with_header(file).ok()?.0.timeline;
+        Ok(self.files()?.whole.iter().rev().take(FILES_READ_MAX).find_map(timeline))
+    }
+
+    /// A file that no later attempt could read either must not stop the backups.
+    pub(super) fn newest_readable(
+        &self,
+        files: &SettingsFiles,
+    ) -> Result<Option<(SettingsName, SavedSettings)>, BackupError> {
+        for file in files.whole.iter().rev().take(FILES_READ_MAX) {
+            if let Some(settings) = self.read_if_readable(file)? {
+                return Ok(Some((*file, settings)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The newest settings that a member has saved, or empty ones.
+    pub(super) fn newest_scheduled(&self, files: &SettingsFiles) -> Result<SavedSettings, BackupError> {
+        for file in files.whole.iter().rev().take(FILES_READ_MAX) {
+            if let Some(settings) = self.read_if_readable(file)?.filter(|settings| settings.manual.is_none()) {
+                return Ok(settings);
+            }
+        }
+        Ok(SavedSettings::default())
+    }
+
+    /// Whether `backup now --all` has written a file. `None` if it cannot be read, such as without its key.
+    pub(super) fn is_manual(&self, file: &SettingsName) -> Result<Option<bool>, BackupError> {
+        Ok(self.read_if_readable(file)?.map(|settings| settings.manual.is_some()))
+    }
+
+    /// Whether `backup now --all` is known to have written all of these files.
+    pub(super) fn are_manual(&self, files: &[SettingsName]) -> Result<bool, BackupError> {
+        for file in files {
+            if self.is_manual(file)? != Some(true) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// `None` if no later attempt could read the file either.
+    pub(super) fn read_if_readable(&self, file: &SettingsName) -> Result<Option<SavedSettings>, BackupError> {
+        match self.read(file) {
+            Ok(settings) => Ok(Some(settings)),
+            Err(BackupError::Destination(error)) if error.is_not_found() => Ok(None),
+            Err(BackupError::Destination(error)) if !error.is_archived() && !error.is_undecryptable() => {
+                Err(error.into())
+            }
+            Err(error) => {
+                tracing::warn!(%error, "cannot read saved settings of the tenants");
+                Ok(None)
+            }
+        }
     }
 
     /// Writes a file and reads it back.
     pub(super) fn write(&self, file: &SettingsName, settings: &SavedSettings) -> Result<(), BackupError> {
+        self.write_in(None, file, settings)
+    }
+
+    /// The same for a member that has finished its [comparison](super::comparison) in this timeline or earlier.
+    pub(super) fn write_in(
+        &self,
+        timeline: Option<u64>,
+        file: &SettingsName,
+        settings: &SavedSettings,
+    ) -> Result<(), BackupError> {
         let content = serde_json::to_string(settings).expect("these are numbers and texts") + "\n";
-        let header = Header { format: FORMAT, sha256: digest(&content) };
+        let header = Header { format: FORMAT, sha256: digest(&content), timeline };
         let text = serde_json::to_string(&header).expect("these are numbers and texts") + "\n" + &content;
         let path = self.path(file);
         self.destination.write(&path, text.as_bytes())?;
@@ -276,6 +262,8 @@ struct Header {
     /// The digest of the rest.
     #[serde(default)]
     sha256: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    timeline: Option<u64>,
 }
 
 fn digest(content: &str) -> String {

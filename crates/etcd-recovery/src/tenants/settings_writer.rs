@@ -1,42 +1,40 @@
 //! Saves the tenants' [settings](super::settings) whenever they change. The leader of the tenant directory does this,
 //! and opens no tenant for it.
+//!
+//! Each leader also begins with a file. So a cluster and its copy notice each other at once, even if all their tenants are
+//! dormant, and the one that finds the other's file moves to a new branch with [all tenants](super::directories).
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_backups::destination::PART;
-use kontiki_backups::retention::Candidate;
 use kontiki_backups::scheduler::Backoff;
 use kontiki_store::tenants::Host;
 
+use super::cluster_branch::{self, Cluster};
+use super::comparison::Comparison;
 use super::member::Member;
-use super::settings::{SavedSettings, SettingsDirectory, SettingsFiles, SettingsName};
+use super::settings_saving::Written;
 use crate::error::BackupError;
-use crate::names::{Branch, RepositoryName};
 
 const ROUND: Duration = Duration::from_millis(500);
 /// Each file lists all tenants. In a large cluster, changes are therefore collected for this long per listed tenant.
 const PAUSE_PER_TENANT: Duration = Duration::from_millis(2);
 /// The longest pause after a file or a failure.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
-/// Bounds the search for a readable file from which deleted tenants are carried over.
-const FILES_READ_MAX: usize = 3;
-
-/// What this member knows to be at the destination.
-struct Written {
-    cluster: (u64, u64),
-    /// The revision of the tenant directory that was last compared with `settings`.
-    revision: i64,
-    /// Without the deleted tenants that only the file still lists.
-    settings: SavedSettings,
-    /// When the file was found or written.
-    at: Duration,
-}
+/// The time between two looks for the default tenant's branch, while it is unknown.
+const DEFAULT_CHECK: Duration = Duration::from_secs(2);
+/// How long a follower leaves it to a new leader to save the settings.
+const STAND_IN_AFTER: Duration = Duration::from_secs(3);
+/// The same for the comparison of the tenants.
+const HELP_AFTER: Duration = Duration::from_secs(10);
 
 /// Works until the member stops, and then saves the last changes.
-pub fn run(member: &dyn Member) {
+pub fn run(member: &dyn Member, comparison: &Comparison) {
     let process = member.process();
     let mut written = None;
+    let mut has_taken_over = false;
     let mut backoff = Backoff::default();
+    let mut follower = Follower::default();
     let mut is_running = true;
     while is_running {
         let tenants = written.as_ref().map_or(0, |written: &Written| written.settings.tenants.len());
@@ -45,15 +43,21 @@ pub fn run(member: &dyn Member) {
         let Some((host, cluster)) = member.tenants().zip(member.cluster()) else { continue };
         if !is_responsible(member, &host) {
             written = None;
+            has_taken_over = false;
             host.note_backup(Host::SETTINGS_ID, None);
+            if is_running {
+                follower.act(member, &host, comparison);
+            }
             continue;
         }
         if backoff.is_waiting(process.now()) || is_saved(member, &host, cluster, written.as_mut()) {
             continue;
         }
         written = None;
-        match save(member, &host, cluster) {
-            Ok(saved) => {
+        match comparison.finish(member, &host).and_then(|()| comparison.save_settings(member, &host, has_taken_over)) {
+            Ok(None) => {}
+            Ok(Some(saved)) => {
+                has_taken_over = true;
                 written = Some(saved);
                 host.note_backup(Host::SETTINGS_ID, None);
                 backoff = Backoff::default();
@@ -68,6 +72,74 @@ pub fn run(member: &dyn Member) {
     }
 }
 
+/// A member that does not lead the tenant directory. It passes on the result of the [comparison](super::comparison).
+#[derive(Default)]
+struct Follower {
+    backoff: Backoff,
+    /// Since when it has tried to adopt the result.
+    waits_since: Option<Duration>,
+    /// The last timeline that it has seen, and since when.
+    seen: Option<(u64, Duration)>,
+    /// The last timeline that is known to have settings.
+    saved: Option<u64>,
+}
+
+impl Follower {
+    fn act(&mut self, member: &dyn Member, host: &Arc<Host>, comparison: &Comparison) {
+        let now = member.process().now();
+        if self.backoff.is_waiting(now) {
+            return;
+        }
+        // Otherwise a failover to this member would have to wait for a comparison of all tenants.
+        let has_result = comparison.is_done() || self.obtain_result(member, host, comparison, now).unwrap_or(false);
+        if has_result && self.stand_in(member, host, comparison, now).is_ok() {
+            self.backoff = Backoff::default();
+        } else {
+            self.backoff.fail(now, PAUSE_MAX);
+        }
+    }
+
+    /// Adopts the result. If another member has begun the comparison but does not finish it, that one may lack a tenant.
+    fn obtain_result(
+        &mut self,
+        member: &dyn Member,
+        host: &Arc<Host>,
+        comparison: &Comparison,
+        now: Duration,
+    ) -> Result<bool, BackupError> {
+        if comparison.join(member, host)? {
+            return Ok(true);
+        }
+        let is_late = now >= *self.waits_since.get_or_insert(now) + HELP_AFTER;
+        let Some(cluster) = Cluster::own(member, host).filter(|_| is_late) else { return Ok(false) };
+        let places = cluster.settings().heads().last_places()?;
+        if places.iter().any(|place| Some(place.timeline) == host.directory_timeline()) {
+            comparison.finish(member, host)?;
+        }
+        Ok(comparison.is_done())
+    }
+
+    /// Saves the settings for a new leader that has not. That one may be a new member, which cannot compare the tenants yet.
+    fn stand_in(
+        &mut self,
+        member: &dyn Member,
+        host: &Arc<Host>,
+        comparison: &Comparison,
+        now: Duration,
+    ) -> Result<(), BackupError> {
+        let Some(timeline) = host.directory_timeline().filter(|it| Some(*it) != self.saved) else { return Ok(()) };
+        self.seen.take_if(|(seen, _)| *seen != timeline);
+        let (_, since) = *self.seen.get_or_insert((timeline, now));
+        let Some(cluster) = Cluster::own(member, host).filter(|_| now >= since + STAND_IN_AFTER) else { return Ok(()) };
+        if cluster.settings().newest_timeline()? == Some(timeline)
+            || comparison.save_settings(member, host, false)?.is_some()
+        {
+            self.saved = Some(timeline);
+        }
+        Ok(())
+    }
+}
+
 fn is_responsible(member: &dyn Member, host: &Host) -> bool {
     member.by_all() || host.directory_replica().leader == Some(member.id())
 }
@@ -75,110 +147,16 @@ fn is_responsible(member: &dyn Member, host: &Host) -> bool {
 /// Whether the destination needs no look.
 fn is_saved(member: &dyn Member, host: &Host, cluster: (u64, u64), written: Option<&mut Written>) -> bool {
     let Some(written) = written else { return false };
-    let trusted_for = member.schedule().interval.min(super::PRESENCE_CHECK);
+    let trusted_for = if written.awaits_default { DEFAULT_CHECK } else { super::PRESENCE_CHECK };
+    let trusted_for = member.schedule().interval.min(trusted_for);
+    if written.timeline != host.directory_timeline() {
+        return false;
+    }
     if written.cluster != cluster || member.process().now().saturating_sub(written.at) >= trusted_for {
         return false;
     }
     // Most changes of the tenant directory are new backup tokens, which are not settings.
     let revision = *host.changes().borrow();
-    std::mem::replace(&mut written.revision, revision) == revision || SavedSettings::of(host) == written.settings
-}
-
-/// Writes a file, unless the newest one is recent and has the current settings.
-fn save(member: &dyn Member, host: &Host, (cluster, lineage): (u64, u64)) -> Result<Written, BackupError> {
-    let process = member.process();
-    let schedule = member.schedule();
-    let directory_of = |number| {
-        SettingsDirectory::new(
-            &schedule.destination,
-            RepositoryName { cluster, branch: Some(Branch { lineage, number }) },
-        )
-    };
-    process.wait(host.catch_up())??;
-    let mut branch = host.backup_tokens(Host::SETTINGS_ID).branch;
-    let directory = directory_of(branch);
-    let mut files = directory.files()?;
-    directory.destination.check_key(&mut files.whole.iter().rev().map(|file| directory.path(file)))?;
-    let newest = newest_readable(&directory, &files)?;
-    // After this, the member knows the token of every listed file that this cluster has written.
-    process.wait(host.catch_up())??;
-    let tokens = host.backup_tokens(Host::SETTINGS_ID);
-    let is_taken = files.whole.last().is_some_and(|file| tokens.is_foreign(file.token));
-
-    let now = process.time_of_day_ms();
-    let read_catalog = || {
-        let revision = *host.changes().borrow();
-        let settings = SavedSettings::of(host);
-        let mut content = settings.clone();
-        // The tenants that only a copy of the cluster has were never deleted here.
-        if let Some((_, earlier)) = newest.as_ref().filter(|_| !is_taken) {
-            content.remember(earlier, now);
-        }
-        (Written { cluster: (cluster, lineage), revision, settings, at: process.now() }, content)
-    };
-    let (written, content) = read_catalog();
-    // Like a backup, the file is renewed at every interval, so it outlasts lifecycle rules and key rotations.
-    let is_current = |(file, saved): &(SettingsName, SavedSettings)| {
-        files.whole.last() == Some(file)
-            && *saved == content
-            && Duration::from_millis(file.time.abs_diff(now)) < schedule.interval
-    };
-    if !is_taken && tokens.branch == branch && newest.as_ref().is_some_and(is_current) {
-        return Ok(written);
-    }
-
-    if is_taken {
-        let all = SettingsDirectory::all(&schedule.destination)?;
-        let is_own = |name: &RepositoryName| name.branch.is_some_and(|branch| branch.lineage == lineage);
-        let names: Vec<RepositoryName> = all.iter().map(|directory| directory.name).filter(is_own).collect();
-        branch = Branch::after(lineage, &names).number;
-        tracing::warn!(
-            "the newest settings of the tenants were saved by a copy of this cluster; continuing in a new directory"
-        );
-    }
-    let token = process.wait(host.issue_backup_token(Host::SETTINGS_ID, branch))??;
-    // Read after the token was committed, so a file with a higher serial number never lacks an earlier change.
-    let (written, content) = read_catalog();
-    let chosen = directory_of(host.backup_tokens(Host::SETTINGS_ID).branch);
-    let file = SettingsName { token, time: process.time_of_day_ms() };
-    chosen.write(&file, &content)?;
-    if chosen.name == directory.name {
-        files.whole.push(file);
-        if let Err(problem) = expire(member, &directory, &files) {
-            member.failed("cannot remove expired settings of the tenants", &problem);
-        }
-    }
-    Ok(written)
-}
-
-/// A file that no later attempt could read either must not stop the backups.
-fn newest_readable(
-    directory: &SettingsDirectory,
-    files: &SettingsFiles,
-) -> Result<Option<(SettingsName, SavedSettings)>, BackupError> {
-    for file in files.whole.iter().rev().take(FILES_READ_MAX) {
-        match directory.read(file) {
-            Ok(settings) => return Ok(Some((*file, settings))),
-            Err(BackupError::Destination(error)) if !error.is_archived() && !error.is_undecryptable() => {
-                return Err(error.into());
-            }
-            Err(error) => tracing::warn!(%error, "cannot read saved settings of the tenants; saving them again"),
-        }
-    }
-    Ok(None)
-}
-
-/// Removes the files that have expired, and what interrupted writes have left.
-fn expire(member: &dyn Member, directory: &SettingsDirectory, files: &SettingsFiles) -> Result<(), BackupError> {
-    // If all members write, a file from the last few tokens may still be in progress.
-    let newest = files.whole.last().map_or(0, |file| file.token.serial);
-    for file in files.unfinished.iter().filter(|file| file.token.serial.saturating_add(16) < newest) {
-        directory.destination.remove(&format!("{}{PART}", directory.path(file)))?;
-    }
-    let Some(rule) = member.schedule().retention else { return Ok(()) };
-    let describe = |file: &SettingsName| Candidate { time_ms: file.time, is_usable: true, writer: 0 };
-    let mut expired = rule.expired(&files.whole, describe, member.process().time_of_day_ms());
-    // The last of them describes the beginning of the retention period.
-    expired.pop();
-    Ok(expired.iter().try_for_each(|file| directory.destination.remove(&directory.path(file)))?)
+    std::mem::replace(&mut written.revision, revision) == revision
+        || cluster_branch::settings(host, cluster.1) == written.settings
 }

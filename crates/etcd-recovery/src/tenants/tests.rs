@@ -182,3 +182,30 @@ fn a_partial_restore_leaves_tenants_that_only_the_earlier_cluster_mentions() {
     let receiver = Receiver { lineage: Some(B), ids: BTreeSet::new() };
     assert_eq!(Vec::from_iter(files.omissions("a", None, &receiver).received), [7]);
 }
+
+#[test]
+fn a_tenant_that_a_copy_has_restored_in_place_is_not_taken_for_a_predecessor() {
+    const THIRD: u64 = FIRST + 2;
+    let files = Files::new();
+    files.backup("shop", FIRST, 1, 10);
+    files.backup("shop", SECOND, 1, 20);
+    files.backup("shop", THIRD, 1, 40);
+    files.settings(B, 1, 41, &[("shop", FIRST, Some(40)), ("shop", THIRD, None)]);
+    files.settings(A, 1, 50, &[("shop", FIRST, Some(20)), ("shop", SECOND, None)]);
+    assert!(matches!(files.restore(Some(THIRD), Target::Time(30)), Err(RestoreError::SeveralClusters(_))));
+}
+
+#[test]
+fn a_deleted_tenant_that_a_copy_still_serves_is_restored_only_by_the_name_of_its_backup() {
+    let files = Files::new();
+    files.backup("shop", FIRST, 1, 10);
+    files.settings(B, 1, 20, &[("shop", FIRST, None)]);
+    let directory = |number| SettingsDirectory::new(&files.0, branch_name(B, number));
+    let file = directory(1).files().unwrap().whole[0];
+    let mut settings = directory(1).read(&file).unwrap();
+    directory(2).write(&file, &settings).unwrap();
+    assert_eq!(files.restore(None, Target::Latest).unwrap(), FIRST);
+    settings.tenants[0].deleted_ms = Some(15);
+    directory(2).write(&file, &settings).unwrap();
+    assert!(matches!(files.restore(None, Target::Latest), Err(RestoreError::ContinuedElsewhere { .. })));
+}

@@ -10,6 +10,7 @@ use kontiki_cli::output::Form;
 use kontiki_cli::output::print_text;
 use kontiki_cli::output::table::Table;
 use kontiki_etcd_recovery::lineages::Lineage;
+use kontiki_etcd_recovery::names::BackupName;
 use kontiki_etcd_recovery::plan::{Chain, ranges};
 use kontiki_etcd_recovery::repository::Backup;
 use serde_json::{Value, json};
@@ -48,9 +49,14 @@ fn unfinished(found: &Lineage) -> usize {
     found.backups.unfinished.iter().map(|(name, _)| name).collect::<BTreeSet<_>>().len()
 }
 
-fn restorable(found: &Lineage) -> Vec<Chain> {
+/// The ranges, each with its last moment.
+fn restorable(found: &Lineage) -> Vec<(Chain, u64)> {
     let whole: Vec<Backup> = found.backups.good.iter().copied().filter(|backup| !backup.is_cut()).collect();
-    ranges(&whole, &found.segments)
+    let with_end = |range: Chain| {
+        let until = range.until_with(&whole);
+        (range, until)
+    };
+    ranges(&whole, &found.segments).into_iter().map(with_end).collect()
 }
 
 fn text(found: &Lineage) -> String {
@@ -61,13 +67,19 @@ fn text(found: &Lineage) -> String {
     let rows = found.backups.good.iter().map(row).collect();
     let table = Table::new(&["backup", "time", "revision", "bytes", "made by"], rows).draw();
     let mut text = format!("Cluster {:x}\nLineage: --cluster {}\n{table}", found.repository.name.cluster, found.id);
-    for range in restorable(found) {
-        let (first, since) = (range.base.name.revision, show(range.base.name.time));
+    let ranges = restorable(found);
+    for (range, until) in &ranges {
+        let BackupName { revision: first, time, timeline, .. } = range.base.name;
+        // The last line must not look like the latest state if it is a manual backup from the middle of a range.
+        let is_inside = |(other, until): &(Chain, u64)| other.base.name.time < time && time < *until;
+        if timeline.is_none() && ranges.iter().any(is_inside) {
+            continue;
+        }
+        let since = show(time);
         let _ = match range.last() {
-            last if last == first => writeln!(text, "Restorable: revision {first}, as of {since}"),
-            last => {
-                writeln!(text, "Restorable: revisions {first} to {last}, from {since} to {}", show(range.until()))
-            }
+            last if last == first && *until == time => writeln!(text, "Restorable: revision {first}, as of {since}"),
+            last if last == first => writeln!(text, "Restorable: revision {first}, from {since} to {}", show(*until)),
+            last => writeln!(text, "Restorable: revisions {first} to {last}, from {since} to {}", show(*until)),
         };
         if let Some(beyond) = range.beyond {
             let _ =
@@ -108,12 +120,12 @@ pub fn backup_json(Backup { name, bytes, .. }: &Backup) -> Value {
 }
 
 fn cluster_json(found: &Lineage) -> Value {
-    let range = |range: &Chain| {
+    let range = |(range, until): &(Chain, u64)| {
         json!({
             "from_revision": range.base.name.revision,
             "from_time": show(range.base.name.time),
             "to_revision": range.last(),
-            "to_time": show(range.until()),
+            "to_time": show(*until),
             "gap_follows": range.beyond.is_some(),
         })
     };

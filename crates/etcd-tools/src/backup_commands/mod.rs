@@ -8,16 +8,16 @@ mod list;
 mod location;
 mod now;
 mod restore;
+mod restore_all;
 mod source;
-mod timelines;
 mod verify;
 
 const EXAMPLES: &str = "\
 Examples:
-  kontiki backup now --to /srv/backups --endpoints http://10.0.0.1:2379
+  kontiki backup now --all --to /srv/backups --endpoints http://10.0.0.1:2379
   kontiki backup list --from s3://bucket/kontiki --s3-endpoint https://storage.example.org
   kontiki backup restore --from /srv/backups --time '10m ago' --data-dir restored
-  kontiki backup restore --config-file /etc/kontiki/kontiki.yaml
+  kontiki backup restore --all --config-file /etc/kontiki/kontiki.yaml
 
 `kontiki server --backup-to` takes scheduled backups and writes a change log for point-in-time recovery (PITR).
 S3 credentials are read from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or from the AWS credentials file.";
@@ -38,8 +38,8 @@ enum BackupCommand {
     List(list::ListArgs),
     /// Verify the integrity of backups and the change log. Exit status: 0 if everything is intact, 1 otherwise
     Verify(verify::VerifyArgs),
-    /// Restore a backup, or recover to a point in time, into the data directory of a new cluster's member. This
-    /// restores only the default tenant; restore the other tenants with `kontiki tenant restore --all`
+    /// Restore a backup, or recover to a point in time, into the data directory of a new cluster's member. Without
+    /// --all, this restores only the default tenant
     Restore(Box<restore::RestoreArgs>),
 }
 

@@ -21,6 +21,7 @@ use kontiki_store::{SnapshotError, SnapshotFile, restore_and_replay};
 use kontiki_world::data_dir::directory_of;
 
 use super::location::Location;
+use super::restore_all::{TenantFlags, Tenants};
 use super::source::{Source, count_other_tenants};
 use crate::new_member::{MemberFlags, report, warn_of_restore_without_tenants};
 use crate::restore_target::target_of;
@@ -44,6 +45,8 @@ pub struct RestoreArgs {
     /// Number or name of the backup to start from. Without --time or --revision, the change log is not replayed
     #[arg(long, value_name = "BACKUP")]
     backup: Option<String>,
+    #[command(flatten)]
+    tenants: TenantFlags,
     #[command(flatten)]
     member: MemberFlags,
 }
@@ -118,7 +121,12 @@ fn restore(args: &RestoreArgs, location: &Location, member: &MemberFlags) -> Res
         _ => {}
     }
     let chain = plan(target, &bases, &found.backups.good, &found.segments, time::now());
-    let chain = chain.map_err(|problem| Failure::error(format!("cannot restore {target}: {problem}")))?;
+    let mut chain = chain.map_err(|problem| Failure::error(format!("cannot restore {target}: {problem}")))?;
+    // With a time, --backup only says where the default tenant starts.
+    let is_exact = args.backup.is_some() && args.time.is_none();
+    if args.tenants.all && !is_exact {
+        chain = super::restore_all::chain_with_tenants(location, &found, target, chain)?;
+    }
     let mut changes = Changes::of(&found.repository, &chain, target, log_index);
     let file = fetch(&found.repository, &chain.base, &options.data_dir).map_err(|problem| {
         let advice =
@@ -127,6 +135,8 @@ fn restore(args: &RestoreArgs, location: &Location, member: &MemberFlags) -> Res
         Failure::caused_by(problem).advising(Some(advice.to_owned()))
     })?;
     changes.begin_after(file.header().index);
+    let default = (&chain.base.name, &file);
+    let tenants = Tenants::plan(&args.tenants, location, &found, default, (!is_exact).then_some(target))?;
     let progress = Progress::of_bytes("restoring", chain.base.bytes);
     let mut unreadable = None;
     let mut next_change = |state: &Reader| {
@@ -136,7 +146,11 @@ fn restore(args: &RestoreArgs, location: &Location, member: &MemberFlags) -> Res
         }
         next.map_err(|problem| problem.to_string())
     };
-    let restored = restore_and_replay(&file, &mut next_change, &options, &mut |bytes| progress.advance(bytes));
+    let advance = &mut |bytes| progress.advance(bytes);
+    let (restored, tenant_report) = match &tenants {
+        Some(tenants) => tenants.restore(&file, &mut next_change, &options, advance)?,
+        None => (restore_and_replay(&file, &mut next_change, &options, advance), String::new()),
+    };
     drop(progress);
     let restored = restored.map_err(|error| match unreadable {
         Some(problem) => Failure::error(format!(
@@ -145,7 +159,7 @@ fn restore(args: &RestoreArgs, location: &Location, member: &MemberFlags) -> Res
         )),
         None => Failure::error(error.to_string()),
     })?;
-    let mut text = report(&restored, &options) + &changes.describe();
+    let mut text = report(&restored, &options) + &changes.describe() + &tenant_report;
     if let Target::Time(moment) = target
         && moment > chain.until()
         && let Some(other) = other_lineage_at(location, &found, moment)
@@ -157,7 +171,9 @@ fn restore(args: &RestoreArgs, location: &Location, member: &MemberFlags) -> Res
             time::show(chain.until())
         );
     }
-    if options.initial_cluster.len() > 1 {
+    if options.initial_cluster.len() > 1 && args.tenants.all {
+        text += "Restore all other members with the same flags before you start any. Each must print the same cluster ID.\n";
+    } else if options.initial_cluster.len() > 1 {
         let (name, revision) = (chain.base.name, changes.revision);
         let index = changes.same_index.map(|index| format!(" --log-index {index}")).unwrap_or_default();
         let _ = writeln!(
@@ -166,7 +182,7 @@ fn restore(args: &RestoreArgs, location: &Location, member: &MemberFlags) -> Res
         );
     }
     // The restore is complete, so a failure to look for tenants must not undo it.
-    if count_other_tenants(location) > 0 || file.omits_tenants().unwrap_or(false) {
+    if tenants.is_none() && (count_other_tenants(location) > 0 || file.omits_tenants().unwrap_or(false)) {
         warn_of_restore_without_tenants(Some(&location.address));
     }
     print_text(&text)
@@ -176,9 +192,11 @@ fn restore(args: &RestoreArgs, location: &Location, member: &MemberFlags) -> Res
 fn other_lineage_at(location: &Location, chosen: &Lineage, moment: u64) -> Option<String> {
     let destination = location.open(&location.address).ok()?;
     let all = lineages(&destination, None).ok()?;
-    let covers = |range: &Chain| (range.base.name.time..=range.until()).contains(&moment);
-    let mut others = all.into_iter().filter(|other| other.id != chosen.id);
-    let other = others.find(|other| ranges(&other.backups.good, &other.segments).iter().any(covers))?;
+    let covers = |Lineage { backups, segments, .. }: &Lineage| {
+        let covers = |range: &Chain| (range.base.name.time..=range.until_with(&backups.good)).contains(&moment);
+        ranges(&backups.good, segments).iter().any(covers)
+    };
+    let other = all.into_iter().find(|other| other.id != chosen.id && covers(other))?;
     Some(other.id)
 }
 

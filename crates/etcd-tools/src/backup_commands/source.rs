@@ -117,7 +117,7 @@ pub fn mention_other_tenants(location: &Location) {
     if count > 0 {
         eprintln!(
             "This command processed only the default tenant. For the other tenants at this destination ({count} \
-             found), use --from {destination}/tenants/NAME, `kontiki backup verify --all` or `kontiki tenant restore \
+             found), use --from {destination}/tenants/NAME, `kontiki backup verify --all` or `kontiki backup restore \
              --all`"
         );
     }

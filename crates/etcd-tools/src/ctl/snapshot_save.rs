@@ -48,6 +48,7 @@ impl Saving {
         if let Some(stream) = open_stream(path).map_err(|error| failed("write", path, &error))? {
             return Ok(saving(stream, path.to_owned()));
         }
+        kontiki_cli::file_kinds::check_replaceable(path)?;
         if is_ranges_backup(path) || is_live_data(path) {
             let path = path.display();
             return Err(Failure::error(format!(

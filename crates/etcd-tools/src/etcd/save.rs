@@ -12,8 +12,9 @@ use prost::Message;
 
 use super::Error;
 
-/// Writes the snapshot into an empty file, which `path` names in messages. Returns its length.
-pub fn save(state: &Reader, file: &File, path: &Path) -> Result<u64, Error> {
+/// Writes the snapshot into an empty file, which `path` names in messages. Returns its length. `marker` is the name
+/// of an additional role without permissions.
+pub fn save(state: &Reader, marker: Option<&str>, file: &File, path: &Path) -> Result<u64, Error> {
     let io = FileError::io("write", path);
     let mut writer = DatabaseWriter::new(file);
     let progress = Progress::of_bytes("writing", state.size().1);
@@ -39,7 +40,7 @@ pub fn save(state: &Reader, file: &File, path: &Path) -> Result<u64, Error> {
     if state.revision() > last {
         compacted = state.revision();
     }
-    for (name, mut rows) in other_buckets(state, compacted)? {
+    for (name, mut rows) in other_buckets(state, marker, compacted)? {
         rows.sort();
         rows.into_iter().try_for_each(|(key, row)| writer.put(key, row)).map_err(&io)?;
         writer.end_bucket(name).map_err(&io)?;
@@ -49,7 +50,7 @@ pub fn save(state: &Reader, file: &File, path: &Path) -> Result<u64, Error> {
 
 type Rows = Vec<(Vec<u8>, Vec<u8>)>;
 
-fn other_buckets(state: &Reader, compacted: i64) -> Result<[(&'static [u8], Rows); 9], Error> {
+fn other_buckets(state: &Reader, marker: Option<&str>, compacted: i64) -> Result<[(&'static [u8], Rows); 9], Error> {
     let (index, term) = state.applied();
     let meta = Meta { index, term, compacted, version: None };
     let lease = |(id, ttl): (i64, i64)| (id.to_be_bytes().to_vec(), Lease { id, ttl }.encode_to_vec());
@@ -57,7 +58,10 @@ fn other_buckets(state: &Reader, compacted: i64) -> Result<[(&'static [u8], Rows
         // etcd clears an alarm by these bytes, so they must be the ones that it would write.
         (rpc::AlarmMember { member_id, alarm: alarm_number(alarm) }.encode_to_vec(), Vec::new())
     };
-    let Accounts { enabled, revision, users, roles } = state.accounts();
+    let Accounts { enabled, revision, users, mut roles } = state.accounts();
+    if let Some(marker) = marker.filter(|marker| !roles.iter().any(|(name, _)| name == marker)) {
+        roles.push((marker.to_owned(), Vec::new()));
+    }
     let users = users.into_iter().map(|(name, password, roles)| {
         let options = Some(auth::UserAddOptions { no_password: password.is_none() });
         let password = password.map(|hash| hash.0).unwrap_or_default();

@@ -56,7 +56,14 @@ pub async fn prepare(args: &ImportArgs, endpoints: &[String]) -> Result<Option<P
 /// The report has only what depends on the way of copying.
 pub async fn import(args: &ImportArgs, pair: &Pair<GrpcRemote>, endpoints: &[String]) -> Result<Report, Failure> {
     let prefix = Bytes::from(args.prefix.clone().unwrap_or_default());
-    let options = FollowOptions { prefix: prefix.clone(), etcd_is_isolated: false, compare_interval: None };
+    // The target is a fresh copy, and is compared with the source at the end.
+    let options = FollowOptions {
+        prefix: prefix.clone(),
+        etcd_is_isolated: false,
+        compare_interval: None,
+        reverses: false,
+        assumes_same_source: true,
+    };
     let copied = Cell::new(Ok(0));
     let stop = async {
         let revision = until_copied(pair).await;

@@ -22,13 +22,17 @@ pub async fn status(link: &Link) -> Result<Option<(bool, u64)>, CallError> {
     }
 }
 
+pub async fn role_names(link: &Link) -> Result<Vec<String>, CallError> {
+    Ok(link.call(async |at| at.auth().role_list(rpc::AuthRoleListRequest {}).await).await?.into_inner().roles)
+}
+
 pub async fn listed(link: &Link) -> Result<Accounts, CallError> {
     let (enabled, revision) = match status(link).await? {
         Some(status) => status,
         None => (link.call(is_enabled).await?, 0),
     };
     let mut accounts = Accounts { enabled, revision, ..Accounts::default() };
-    for role in link.call(async |at| at.auth().role_list(rpc::AuthRoleListRequest {}).await).await?.into_inner().roles {
+    for role in role_names(link).await? {
         let get = async |at: &Connection| at.auth().role_get(rpc::AuthRoleGetRequest { role: role.clone() }).await;
         let permissions = link.call(get).await?.into_inner().perm;
         accounts.roles.push((role, permissions.into_iter().filter_map(load::permission).collect()));

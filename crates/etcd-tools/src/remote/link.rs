@@ -12,6 +12,9 @@ use tokio::sync::Mutex;
 use tokio::time::timeout;
 use tonic::{Code, Status};
 
+/// How members refuse a standby request that they cannot serve yet. Release 0.1.3 says so only in words.
+const TOO_OLD: [&str; 2] = ["cannot decode the standby request", "this change of the standby needs feature level"];
+
 pub struct Link {
     pub context: Context,
     connection: RefCell<Option<Rc<Connection>>>,
@@ -128,6 +131,7 @@ pub fn error_of(status: &Status, text: String) -> CallError {
         Some(Refusal::Compacted) => CallError::Compacted,
         _ if status.code() == Code::Unimplemented => CallError::Unsupported,
         _ if is_unavailable => CallError::Unavailable(text),
+        _ if TOO_OLD.iter().any(|words| status.message().contains(words)) => CallError::TooOld(text),
         _ => CallError::Rejected(text),
     }
 }
@@ -136,4 +140,18 @@ pub fn error_of(status: &Status, text: String) -> CallError {
 pub fn broken_stream(what: &str, status: Option<Status>) -> CallError {
     let reason = status.as_ref().map_or("the server has closed it", Status::message);
     CallError::Unavailable(format!("{what} has ended: {reason}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_unknown_request_shows_an_old_member() {
+        let is_too_old = |status: Status| matches!(error_of(&status, String::new()), CallError::TooOld(_));
+        assert!(is_too_old(Status::invalid_argument("kontiki: cannot decode the standby request: use the same")));
+        assert!(is_too_old(Status::failed_precondition("kontiki: this change of the standby needs feature level 1")));
+        assert!(!is_too_old(Status::permission_denied("etcdserver: permission denied")));
+        assert!(!is_too_old(Status::invalid_argument("etcdserver: user name is empty")));
+    }
 }

@@ -9,15 +9,17 @@ mod watch;
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
+use std::io::Write as _;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use kontiki_api::rpc::{self, alarm_request::AlarmAction};
 use kontiki_cli::Failure;
+
 use kontiki_etcd_client::messages::Refusal;
 use kontiki_etcd_client::trouble::{Cause, Trouble};
-use kontiki_etcd_client::{Connection, Context, calls};
+use kontiki_etcd_client::{Connection, Context, calls, listens};
 use kontiki_etcd_recovery::standby::{
     Activity, CallError, Changed, Head, Notice, Pair, Remote, Side, StandbyError, status_of,
 };
@@ -38,6 +40,8 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// How long an advertised endpoint gets for its metrics if it has failed to serve them before. It may be unreachable from
 /// here, and writes are paused meanwhile.
 const SECOND_CHANCE: Duration = Duration::from_millis(150);
+/// How long a forced promotion waits for a sign of life from the source.
+const PROBE: Duration = Duration::from_secs(3);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 pub struct GrpcRemote {
@@ -52,6 +56,16 @@ pub struct GrpcRemote {
     is_surveyed: Cell<bool>,
 }
 
+/// Writes a line to standard error. A command that is changing the stores must go on even if nobody reads it any more.
+pub fn tell(line: &str) {
+    drop(writeln!(std::io::stderr(), "{line}"));
+}
+
+/// The same, with the time.
+pub fn say(line: &str) {
+    tell(&format!("{:.3} {line}", jiff::Timestamp::now()));
+}
+
 /// Connects to both stores. The progress of their replication is printed on standard error.
 pub async fn pair(source: Context, standby: Context) -> Result<Pair<GrpcRemote>, Failure> {
     let source = GrpcRemote::new(source);
@@ -60,12 +74,9 @@ pub async fn pair(source: Context, standby: Context) -> Result<Pair<GrpcRemote>,
     while matches!(status_of(&standby).await, Err(CallError::Unavailable(_))) && Instant::now() < deadline {
         sleep(RETRY_PAUSE).await;
     }
-    let notify = Box::new(|notice| {
-        let now = jiff::Timestamp::now();
-        match notice {
-            Notice::Step(step) => eprintln!("{now:.3} {step}"),
-            Notice::Warning(warning) => eprintln!("{now:.3} WARNING: {warning}"),
-        }
+    let notify = Box::new(|notice| match notice {
+        Notice::Step(step) => say(&step),
+        Notice::Warning(warning) => say(&format!("WARNING: {warning}")),
     });
     Pair::connect(source, standby, Arc::new(RealClock::default()), Arc::new(RealEntropy), notify).await.map_err(failure)
 }
@@ -85,6 +96,12 @@ pub async fn check_access(pair: &Pair<GrpcRemote>) -> Result<(), Failure> {
     Ok(())
 }
 
+/// The tenant and the endpoints in a result of [`Remote::endpoints`].
+pub fn parse_endpoints(text: &str) -> (Option<String>, Vec<String>) {
+    let (tenant, endpoints) = text.strip_prefix("tenant ").and_then(|rest| rest.split_once(" at ")).unzip();
+    (tenant.map(str::to_owned), endpoints.unwrap_or(text).split(',').map(str::to_owned).collect())
+}
+
 pub fn failure(error: StandbyError) -> Failure {
     match error {
         StandbyError::Call(_, CallError::Unavailable(_)) => Failure::connection(error.to_string()),
@@ -102,21 +119,6 @@ impl GrpcRemote {
             with_metrics,
             is_surveyed: Cell::new(false),
         }
-    }
-
-    /// Describes a response that shows that the store may be accepting writes. A refused login or certificate counts.
-    pub async fn sign_of_life(&self, patience: Duration) -> Option<String> {
-        let context = &self.link.context;
-        let probe =
-            async |endpoint: &String| match timeout(patience, context.ask_only(endpoint, catch_up)).await.ok()? {
-                Ok(_) => Some(format!("{endpoint} serves reads")),
-                Err(Trouble { cause: Cause::Refused(Some(Refusal::TimedOut)), .. }) => None,
-                Err(Trouble { text, cause: Cause::Settings | Cause::Refused(Some(_)) }) => {
-                    Some(format!("{endpoint}: {text}"))
-                }
-                Err(_) => None,
-            };
-        join_all(context.settings.endpoints.iter().map(probe)).await.into_iter().flatten().next()
     }
 
     /// True if the flags name a user or a client certificate.
@@ -303,6 +305,36 @@ impl Remote for GrpcRemote {
 
     async fn listed_accounts(&self) -> Result<Accounts, CallError> {
         accounts::listed(&self.link).await
+    }
+
+    async fn role_names(&self) -> Result<Vec<String>, CallError> {
+        accounts::role_names(&self.link).await
+    }
+
+    async fn is_stopped(&self) -> bool {
+        let context = &self.link.context;
+        let given = &context.settings.endpoints;
+        let members = self.members.get().map(Vec::as_slice).unwrap_or_default();
+        // An advertised endpoint need not be reachable from here.
+        let is_down = async |endpoint: &String| match timeout(activity::TIMEOUT, listens(endpoint)).await {
+            Ok(Some(listens)) => !listens,
+            Ok(None) | Err(_) => !given.contains(endpoint),
+        };
+        join_all(self.all_endpoints(members).iter().map(is_down)).await.into_iter().all(|is_down| is_down)
+    }
+
+    async fn sign_of_life(&self, cluster: Option<u64>) -> Option<String> {
+        let context = &self.link.context;
+        let probe = async |endpoint: &String| match timeout(PROBE, context.ask_only(endpoint, catch_up)).await.ok()? {
+            Ok(Some(header)) if cluster.is_some_and(|id| id != header.cluster_id) => None,
+            Ok(_) => Some(format!("{endpoint} serves reads")),
+            Err(Trouble { cause: Cause::Refused(Some(Refusal::TimedOut)), .. }) => None,
+            Err(Trouble { text, cause: Cause::Settings | Cause::Refused(Some(_)) }) => {
+                Some(format!("{endpoint}: {text}"))
+            }
+            Err(_) => None,
+        };
+        join_all(context.settings.endpoints.iter().map(probe)).await.into_iter().flatten().next()
     }
 
     async fn watch(&self, from: i64) -> Result<Self::Watch, CallError> {

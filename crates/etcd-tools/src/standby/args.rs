@@ -1,5 +1,6 @@
 //! Arguments and flags of `kontiki standby`.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use clap::builder::NonEmptyStringValueParser;
@@ -9,6 +10,7 @@ use kontiki_cli::{Failure, goflags};
 use kontiki_etcd_client::Context;
 use kontiki_etcd_client::settings::{endpoint, tenant};
 
+use crate::remote;
 use crate::two_clusters::{Source, Target};
 
 const EXAMPLES: &str = "\
@@ -38,9 +40,11 @@ pub(super) enum StandbyCommand {
     /// Check, fence the source, drain, verify, and let the standby accept writes
     Promote(PromoteArgs),
     /// Undo a cutover that has not promoted the standby, so that the source accepts writes again
-    Abort(Sides),
-    /// Give up the way back: stop keeping an etcd up to date
+    Abort(AbortArgs),
+    /// Give up the other side: stop keeping an etcd up to date, or declare that the source of a forced promotion is gone
     Detach(Sides),
+    /// Forward clients to whichever of an etcd (--from) and a Kontiki (--to) is the primary, and move them at each cutover
+    Proxy(ProxyArgs),
 }
 
 #[derive(Args, Debug)]
@@ -52,9 +56,36 @@ pub(super) struct FollowArgs {
     /// writes
     #[arg(long)]
     pub isolated_etcd: bool,
+    /// After a cutover from an etcd, keep that etcd up to date, and after a rollback follow it again. The flags stay
+    /// the same in both directions
+    #[arg(long, requires = "isolated_etcd", conflicts_with = "prefix")]
+    pub keep_way_back: bool,
     /// Pause between two comparisons of all keys. 0 disables the comparisons
     #[arg(long, default_value = "5m", value_name = "DURATION", value_parser = goflags::duration)]
     pub compare_interval: Duration,
+    /// Resynchronize even if the source has compacted its history and has lost most of the standby's keys. Without
+    /// this flag, the follower takes such a source for one that has been rebuilt
+    #[arg(long)]
+    pub assume_same_source: bool,
+    #[command(flatten)]
+    pub sides: Sides,
+}
+
+#[derive(Args, Debug)]
+pub(super) struct ProxyArgs {
+    /// Address on which the proxy accepts clients. It passes TLS through
+    #[arg(long, default_value = "127.0.0.1:22379", value_name = "IP:PORT")]
+    pub listen: SocketAddr,
+    #[command(flatten)]
+    pub sides: Sides,
+}
+
+#[derive(Args, Debug)]
+pub(super) struct AbortArgs {
+    /// Lift the source's fences without asking the standby, even after its promotion. Confirm with this flag that all
+    /// members of the standby are permanently stopped
+    #[arg(long)]
+    pub standby_is_gone: bool,
     #[command(flatten)]
     pub sides: Sides,
 }
@@ -77,13 +108,14 @@ pub(super) struct PromoteArgs {
     #[arg(long)]
     pub check: bool,
     /// Shell command that moves the clients to the standby, and closes their connections to the source. It runs while
-    /// writes are paused, and again if the cutover is repeated
-    #[arg(long, value_name = "COMMAND", conflicts_with = "force")]
+    /// writes are paused, and again if the cutover is repeated. With --force, it runs after the promotion
+    #[arg(long, value_name = "COMMAND")]
     pub switch: Option<String>,
     /// Shell command that moves the clients back, if the cutover is aborted after --switch has run
-    #[arg(long, value_name = "COMMAND", requires = "switch")]
+    #[arg(long, value_name = "COMMAND", requires = "switch", conflicts_with = "force")]
     pub switch_back: Option<String>,
-    /// Abort if catching up, draining, switching, or the departure of etcd's clients takes longer than this
+    /// Abort if catching up, draining, switching, or the departure of etcd's clients takes longer than this. An etcd
+    /// may take longer to catch up, as long as its lag shrinks
     #[arg(long, default_value = "30s", value_name = "DURATION", value_parser = goflags::duration)]
     pub timeout: Duration,
     /// Promote even if clients may still be reading from the source
@@ -99,6 +131,9 @@ pub(super) struct PromoteArgs {
     /// With --force: promote even though the copy of a snapshot is unfinished, so that keys are missing or outdated
     #[arg(long, requires = "force")]
     pub accept_incomplete: bool,
+    /// With --force: promote beside a source that goes on running, and never fence that source
+    #[arg(long, requires = "force")]
+    pub independent_copy: bool,
     #[command(flatten)]
     pub sides: Sides,
 }
@@ -136,6 +171,17 @@ impl Sides {
         }
         let mut settings = self.source.settings(&self.from, self.command_timeout);
         settings.tenant.clone_from(&self.from_tenant);
+        Context::new(settings)
+    }
+
+    /// Without `--from`, the source is at the addresses that the record has.
+    pub fn source_or_recorded(&self, recorded: &str) -> Result<Context, Failure> {
+        if !self.from.is_empty() {
+            return self.source();
+        }
+        let (tenant, endpoints) = remote::parse_endpoints(recorded);
+        let mut settings = self.source.settings(&endpoints, self.command_timeout);
+        settings.tenant = tenant;
         Context::new(settings)
     }
 

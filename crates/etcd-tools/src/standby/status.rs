@@ -7,7 +7,7 @@ use kontiki_cli::Failure;
 use kontiki_cli::output::json::{Json, Object};
 use kontiki_cli::output::{Form, gotext, print_text};
 use kontiki_etcd_recovery::standby::is_followed;
-use kontiki_kv::standby::{Phase, Role};
+use kontiki_kv::standby::{Phase, Role, Takeover};
 use kontiki_store::standby::Summary;
 use tokio::time::{Instant, sleep};
 
@@ -76,7 +76,10 @@ fn text(found: &Found<'_>) -> String {
         writeln!(text, "{:<12}{}", format!("{name}:"), printable(&value)).expect("a string can always grow");
     };
     match record.phase {
-        Phase::Promoted { revision, forced: true } => {
+        Phase::Promoted { revision, takeover: Takeover::Contested } => {
+            line("State", format!("promoted by force at revision {revision}; the former source is not fenced yet"))
+        }
+        Phase::Promoted { revision, takeover: Takeover::Forced | Takeover::Independent } => {
             line("State", format!("promoted by force at revision {revision}"))
         }
         Phase::Promoted { revision, .. } => line("State", format!("promoted at revision {revision}")),

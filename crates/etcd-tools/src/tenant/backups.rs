@@ -1,18 +1,19 @@
 //! Reads the backup and the change log of a tenant, and sends the result to a member.
 
-use std::io;
+use std::io::{self, Write as _};
 use std::path::Path;
 use std::sync::Arc;
 
 use kontiki_cli::Failure;
 use kontiki_cli::spool::SpoolFile;
+use kontiki_etcd_recovery::replay::Changes;
 use kontiki_etcd_recovery::repository::{Backup, Repository, SNAPSHOT};
 use kontiki_etcd_recovery::save;
 use kontiki_etcd_recovery::tenants::restore::{RestoreError, RestorePoint, replay};
 use kontiki_etcd_recovery::tenants::revisions::highest_revision;
 use kontiki_etcd_recovery::tenants::{ChoiceError, Owner, TenantBackups};
-use kontiki_store::SnapshotFile;
 use kontiki_store::tenants::RestoredSettings;
+use kontiki_store::{SnapshotFile, SnapshotStream};
 use kontiki_world::{Disk, RealDisk};
 use serde_json::Value;
 use tokio::runtime::Runtime;
@@ -60,18 +61,39 @@ pub fn restore(
             let restore = bumped(point.chain.base.name.revision)?;
             return Ok(Restored { tenant: runtime.block_on(admin.restore(name, file, &restore))?, replayed: None });
         };
-        // The caller has verified the digest.
-        let snapshot = SnapshotFile::open(file, false, &mut |_| ()).map_err(Failure::caused_by)?;
-        let scratch = tempfile::Builder::new().prefix("kontiki-replay-").tempdir().map_err(|error| {
-            Failure::io(format!("cannot create a temporary directory: {error}. Set TMPDIR to a writable directory"))
-        })?;
-        let disk: Arc<dyn Disk> = Arc::new(RealDisk);
-        let stream = replay(&snapshot, &mut changes, &disk, scratch.path()).map_err(Failure::caused_by)?;
-        drop(scratch);
+        let stream = replay_file(file, &mut changes)?;
         let restore = bumped(changes.revision)?;
         let tenant = runtime.block_on(admin.restore_stream(name, stream, &restore))?;
         Ok(Restored { tenant, replayed: Some(changes.describe_tenant(is_complete)) })
     })
+}
+
+/// Replays the change log into a temporary file. Also says up to which point, if there was anything to replay.
+pub fn read(point: &RestorePoint) -> Result<(SnapshotFile, String), Failure> {
+    let changes = point.changes();
+    let open = |file: &Path| SnapshotFile::open(file, false, &mut |_| ()).map_err(Failure::caused_by);
+    with_file(&point.repository, &point.chain.base, |file| {
+        let Some(mut changes) = changes else { return Ok((open(file)?, String::new())) };
+        let mut stream = replay_file(file, &mut changes)?;
+        let failed = |error| {
+            Failure::io(format!("cannot write a temporary file: {error}. Set TMPDIR to a directory with enough space"))
+        };
+        let replayed = SpoolFile::create_in(&std::env::temp_dir()).map_err(failed)?;
+        while let Some(blob) = stream.next_blob().map_err(Failure::caused_by)? {
+            replayed.file().write_all(&blob.bytes).map_err(failed)?;
+        }
+        Ok((open(replayed.path())?, changes.describe_tenant(false)))
+    })
+}
+
+/// The caller has verified the digest of the file.
+fn replay_file(file: &Path, changes: &mut Changes<'_>) -> Result<SnapshotStream, Failure> {
+    let snapshot = SnapshotFile::open(file, false, &mut |_| ()).map_err(Failure::caused_by)?;
+    let scratch = tempfile::Builder::new().prefix("kontiki-replay-").tempdir().map_err(|error| {
+        Failure::io(format!("cannot create a temporary directory: {error}. Set TMPDIR to a writable directory"))
+    })?;
+    let disk: Arc<dyn Disk> = Arc::new(RealDisk);
+    replay(&snapshot, changes, &disk, scratch.path()).map_err(Failure::caused_by)
 }
 
 /// Makes `--bump-revision` count from the highest revision at the destination, instead of the restored `revision`.

@@ -1,4 +1,4 @@
-//! Tells the operator of `tenant restore --all` about tenants that the saved settings omit.
+//! Tells the operator who restores all tenants about tenants that the saved settings omit.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,15 +11,23 @@ use kontiki_etcd_recovery::tenants::restore::SavedCluster;
 use serde_json::Value;
 
 use super::backups;
-use super::restore::RestoreFlags;
+
+/// What is restored.
+pub struct Choice<'c> {
+    /// `--from`.
+    pub from: &'c str,
+    /// `--except`.
+    pub except: &'c [String],
+    /// `None` for a restore without settings.
+    pub cluster: Option<&'c SavedCluster>,
+    pub until: Option<u64>,
+}
 
 /// Prints the warnings, and adds to `failed` the tenants that must be restored by name. `list` is the response to
-/// `GET /tenants`.
+/// `GET /tenants`, or null for a cluster that does not run yet.
 pub fn report(
     destination: &Arc<dyn Destination>,
-    flags: &RestoreFlags,
-    cluster: Option<&SavedCluster>,
-    until: Option<u64>,
+    &Choice { from, except, cluster, until }: &Choice<'_>,
     list: &Value,
     failed: &mut BTreeMap<String, String>,
 ) -> Result<Omissions, Failure> {
@@ -31,7 +39,7 @@ pub fn report(
         eprintln!("WARNING: cannot check whether the saved settings omit any tenants: {problem}");
     }
     let is_missing = |name: &String| {
-        !flags.except.contains(name) && !tenants().any(|it| it["name"] == name.as_str() && it["state"] == "serving")
+        !except.contains(name) && !tenants().any(|it| it["name"] == name.as_str() && it["state"] == "serving")
     };
     let unmentioned: Vec<&str> = found.unmentioned.iter().filter(|name| is_missing(name)).map(String::as_str).collect();
     if !unmentioned.is_empty() {
@@ -41,7 +49,13 @@ pub fn report(
             unmentioned.join(", ")
         );
     }
-    let from = flags.from.as_deref().unwrap_or_default();
+    for (name, branch) in found.left_branches.iter().filter(|(name, _)| is_missing(name)) {
+        eprintln!(
+            "WARNING: tenant {name} has another branch, {branch}, which may have newer changes from a copy of the \
+             cluster, or from before a rollback. To choose among the branches, restore this tenant with `kontiki tenant \
+             restore {name}`"
+        );
+    }
     let target = until.map_or("--latest".to_owned(), |moment| format!("--time {}", time::show(moment)));
     for (name, backup) in found.unlisted.iter().filter(|(name, _)| is_missing(name)) {
         let problem = format!(

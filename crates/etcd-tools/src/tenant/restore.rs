@@ -167,6 +167,7 @@ pub fn run(
     };
     let first_plan = TenantPlan::new(&destination, listed, &request);
     let (mut plan, coverage) = plan_with_last_changes(runtime, admin, &destination, &request, first_plan)?;
+    super::live_source::check_history(runtime, admin, &plan, &request)?;
     // Another tenant's backup is chosen only with --of or by its full name, which is a confirmation.
     restore.allows_other_tenant = asks_for_confirmation;
     if is_own_backup && replaced.is_none() {

@@ -11,6 +11,8 @@ use kontiki_backups::time;
 use kontiki_cli::Failure;
 use kontiki_cli::output::print_text;
 use kontiki_etcd_recovery::plan::Target;
+use kontiki_etcd_recovery::tenants::legacy::guess_settings;
+use kontiki_etcd_recovery::tenants::manual_sets::ManualSets;
 use kontiki_etcd_recovery::tenants::restore::{RestoreError, RestorePoint, SavedCluster};
 use kontiki_etcd_recovery::tenants::settings::{SavedSettings, SavedTenant};
 use kontiki_store::tenants::{Identities, RestoredSettings, lineage};
@@ -49,6 +51,8 @@ struct Restorer<'r> {
     destination: Arc<dyn Destination>,
     target: Target,
     saved: &'r SavedSettings,
+    /// `None` with `--without-settings`.
+    sets: Option<ManualSets>,
     /// By name, when the command began.
     present: BTreeMap<String, Vec<Present>>,
     /// Whether the cluster has received all bindings and name histories.
@@ -63,12 +67,16 @@ pub fn run(runtime: &Runtime, admin: &Admin, flags: &RestoreFlags, as_json: bool
     let mut failed = BTreeMap::new();
     let until = if let Target::Time(moment) = target { Some(moment) } else { None };
     let cluster = (!flags.without_settings).then(|| choose_cluster(&destination, flags, until, &list)).transpose()?;
-    let omitted = omissions::report(&destination, flags, cluster.as_ref(), until, &list, &mut failed)?;
+    let from = flags.from.as_deref().unwrap_or_default();
+    let choice = omissions::Choice { from, except: &flags.except, cluster: cluster.as_ref(), until };
+    let omitted = omissions::report(&destination, &choice, &list, &mut failed)?;
+    let sets =
+        cluster.as_ref().map(|it| it.manual_sets(&destination, until)).transpose().map_err(Failure::caused_by)?;
     let saved = if let Some(cluster) = cluster {
-        saved_settings(&destination, flags, cluster, until)?
+        saved_settings(&destination, &flags.except, cluster, until)?
     } else {
         eprintln!("WARNING: deleted tenants are restored too, and all tenants get the default limits and no port");
-        let (saved, unclear) = SavedSettings::guess(&destination).map_err(Failure::caused_by)?;
+        let (saved, unclear) = guess_settings(&destination).map_err(Failure::caused_by)?;
         for (name, problem) in unclear.into_iter().filter(|(name, _)| !flags.except.contains(name)) {
             eprintln!("Cannot restore tenant {name}: {problem}");
             failed.insert(name, problem.to_string());
@@ -84,7 +92,7 @@ pub fn run(runtime: &Runtime, admin: &Admin, flags: &RestoreFlags, as_json: bool
 
     let present = present(&list);
     let mut restorer =
-        Restorer { runtime, admin, flags, destination, target, saved: &saved, present, has_identities: false };
+        Restorer { runtime, admin, flags, destination, target, saved: &saved, sets, present, has_identities: false };
     let mut tenants: Vec<&SavedTenant> = saved.served().filter(|it| !flags.except.contains(&it.name)).collect();
     tenants.sort_by_key(|tenant| &tenant.name);
     // Stale settings may list a tenant that has been replaced since.
@@ -184,9 +192,9 @@ fn choose_cluster(
 }
 
 /// The settings that the tenants of the lost cluster get back.
-fn saved_settings(
+pub fn saved_settings(
     destination: &Arc<dyn Destination>,
-    flags: &RestoreFlags,
+    except: &[String],
     cluster: SavedCluster,
     until: Option<u64>,
 ) -> Result<SavedSettings, Failure> {
@@ -195,7 +203,7 @@ fn saved_settings(
     }
     // Going back in time must not revive a revoked certificate, or give a later customer an earlier customer's data.
     let identities = cluster.newest(destination).map_err(Failure::caused_by)?.settings.identities;
-    for tenant in cluster.settings.served().filter(|tenant| !flags.except.contains(&tenant.name)) {
+    for tenant in cluster.settings.served().filter(|tenant| !except.contains(&tenant.name)) {
         warn_of_later_changes(tenant, &cluster.settings.identities, &identities);
     }
     Ok(SavedSettings { identities, ..cluster.settings })
@@ -259,6 +267,14 @@ impl Restorer<'_> {
         }
         let point = RestorePoint::of_saved(&self.destination, tenant, self.target, time::now());
         let point = point.map_err(Failure::caused_by)?;
+        if self.sets.as_ref().is_some_and(|sets| sets.is_lone(&point.chain.base.name)) {
+            eprintln!(
+                "WARNING: tenant {} is restored from a manual backup of that tenant alone, taken at {}. If a copy of \
+                 the cluster has taken it, choose an earlier time with --time",
+                tenant.name,
+                time::show(point.chain.base.name.time)
+            );
+        }
         let settings = self.settings_of(tenant);
         let restore =
             Restore { bump_revision: self.flags.bump_revision, settings: Some(settings.clone()), ..Restore::default() };

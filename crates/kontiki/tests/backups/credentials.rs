@@ -46,6 +46,8 @@ fn answer(mut stream: TcpStream, requests: &Mutex<Vec<String>>) -> Option<()> {
     let expiry = jiff::Timestamp::from_millisecond(end.as_millis() as i64).unwrap().to_string();
     let (status, body) = if request.contains("revoked") {
         (403, format!("<Error><Code>InvalidIdentityToken</Code><Message>{request}</Message></Error>").replace('&', " "))
+    } else if request.contains("throttled") && requests.len() < 2 {
+        ([400, 503][requests.len()], "<Error><Code>Throttling</Code></Error>".to_owned())
     } else if request.starts_with("POST") {
         let keys = format!("<AccessKeyId>{key}</AccessKeyId><SecretAccessKey>{SECRET}</SecretAccessKey>");
         (
@@ -113,6 +115,18 @@ fn a_rejected_token_is_reported_without_being_shown() {
     has(&error, "InvalidIdentityToken");
     assert!(!output.status.success() && !error.contains("revoked"), "{error}");
     assert!(storage.bucket().access_keys.is_empty());
+}
+
+#[test]
+fn a_busy_token_service_is_asked_again() {
+    let (storage, issuer, token) = (Mock::start(), Issuer::start(), tempfile::NamedTempFile::new().unwrap());
+    std::fs::write(&token, "throttled").unwrap();
+    let variables =
+        [("AWS_ENDPOINT_URL_STS", &issuer.url[..]), ("AWS_WEB_IDENTITY_TOKEN_FILE", token.path().to_str().unwrap())];
+    let words = ["backup", "list", "--from=s3://bucket/b", "--s3-endpoint", &storage.endpoint];
+    let output = with_variables(&variables).args(words).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    assert!(storage.bucket().access_keys.contains("key-3"));
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 
-use super::{Folder, OFTEN, files_in, has, put, state, until};
+use super::{Folder, OFTEN, apply_retention_now, files_in, has, put, state, until};
 use crate::support::{Cluster, run, told};
 
 /// With these flags, a backup expires within seconds.
@@ -184,6 +184,69 @@ async fn a_copy_that_runs_beside_its_original_moves_to_another_directory() {
 }
 
 #[tokio::test]
+async fn a_copy_with_a_short_retention_expires_nothing_in_the_directory_that_it_takes_over() {
+    copy_with_a_short_retention(|_| ()).await;
+}
+
+#[tokio::test]
+async fn a_copy_with_a_short_retention_expires_nothing_that_an_earlier_release_has_written() {
+    copy_with_a_short_retention(|directory| {
+        ["retention", "heads"].iter().for_each(|records| std::fs::remove_dir_all(directory.join(records)).unwrap());
+    })
+    .await;
+}
+
+/// `prepare` gets the original's directory before the copy starts.
+async fn copy_with_a_short_retention(prepare: impl Fn(&Path)) {
+    let folder = Folder::new();
+    let (mut original, first) =
+        with_keys(&folder, Cluster::prepare(1, &[&folder.flag(), OFTEN]), &["common"], &[]).await;
+    let directory = folder.path.join(&first);
+    until("the retention is recorded", async || directory.join("retention").exists().then_some(())).await;
+    original.kill(0);
+    prepare(&directory);
+    let files = [files_in(&directory.join("backups")), files_in(&directory.join("changes"))].concat();
+
+    // Nothing tells this copy from a restart.
+    let mut clone = twin(&original, &[&folder.flag(), OFTEN, HASTY[0], HASTY[1]]);
+    copy(&original.data_dir(0), &clone.data_dir(0));
+    clone.start_all().await;
+    put(&clone, 0, "whose", "clone").await;
+    until("it has made many backups", async || folder.numbers().contains(&5).then_some(())).await;
+    clone.kill(0);
+    assert!(files.iter().all(|file| file.exists()));
+
+    original.start_all().await;
+    let second = folder.history_at(2, &[&first]).await;
+    assert_eq!(folder.keys_of(&second).await, state(&original, 0).await.0);
+}
+
+#[tokio::test]
+async fn a_change_log_that_continues_another_history_is_neither_verified_nor_restored() {
+    let (folder, other) = (Folder::new(), Folder::new());
+    let (mut cluster, id) = with_keys(&folder, Cluster::prepare(1, &[&folder.flag(), OFTEN]), &["common"], &[]).await;
+    cluster.kill(0);
+    let mut clone = twin(&cluster, &[&other.flag(), OFTEN]);
+    copy(&cluster.data_dir(0), &clone.data_dir(0));
+    copy(&folder.path.join(&id), &other.path);
+    for (cluster, folder, key) in [(&mut cluster, &folder, "a"), (&mut clone, &other, "b")] {
+        cluster.start_all().await;
+        folder.reaches(put(cluster, 0, key, "v").await).await;
+    }
+    other.reaches(put(&clone, 0, "c", "v").await).await;
+    cluster.kill(0);
+    clone.kill(0);
+
+    // A machine that was cloned with its memory would have written this file here.
+    let foreign = other.files("changes").into_iter().rfind(|file| file.extension().unwrap() == "changes").unwrap();
+    copy(&foreign, &folder.path.join(&id).join("changes"));
+    for command in ["verify", "restore"] {
+        has(&folder.command(command, &[]).unwrap_err(), "continues another history after revision 3");
+    }
+    has(&folder.command("restore", &["--revision=3"]).unwrap(), "at revision 3 ");
+}
+
+#[tokio::test]
 async fn a_copy_is_reported_and_its_manual_backups_expire_none_of_the_original() {
     let folder = Folder::new();
     let flags = [&folder.flag(), OFTEN, "--backup-interval=1s"];
@@ -206,6 +269,8 @@ async fn a_copy_is_reported_and_its_manual_backups_expire_none_of_the_original()
         run(original.directory(), &status).1.contains("another copy of this cluster writes backups").then_some(())
     };
     until("the original reports the copy", is_reported).await;
+    let report = run(original.directory(), &status).1;
+    assert!(!report.contains("overdue by") && !report.contains("can write"), "{report}");
 }
 
 #[tokio::test]
@@ -237,6 +302,7 @@ async fn a_cluster_inherits_its_own_backups_of_an_earlier_version_and_no_others(
     cluster.kill(0);
     HASTY.iter().for_each(|flag| cluster.add_flag(0, (*flag).to_owned()));
     cluster.start_all().await;
+    apply_retention_now(&folder.path.join(&id).join("retention")).await;
     until("the old backup expires", async || (!own[0].exists()).then_some(())).await;
     cluster.kill(0);
     assert!(foreign.iter().chain(&own[2..]).all(|file| file.exists()), "nothing shows whose a manual backup is");

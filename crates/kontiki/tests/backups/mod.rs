@@ -143,3 +143,11 @@ fn files_in(folder: &Path) -> Vec<PathBuf> {
 fn has(text: &str, part: &str) {
     assert!(text.contains(part), "{part:?} is not in:\n{text}");
 }
+
+/// Makes the retention of one second that a member has just been given apply at once, in the way that its log describes.
+async fn apply_retention_now(records: &Path) {
+    let is_short = |period: &PathBuf| period.to_str().unwrap().ends_with("-1000");
+    let periods = || records.exists().then(|| files_in(records)).filter(|periods| periods.iter().any(is_short));
+    let periods = until("the new period is recorded", async || periods()).await;
+    periods.iter().filter(|it| it.is_file() && !is_short(it)).for_each(|it| std::fs::remove_file(it).unwrap());
+}

@@ -1,6 +1,6 @@
 //! When backups are made and removed.
 
-use super::{Folder, OFTEN, files_in, has, metric, put, state, until};
+use super::{Folder, OFTEN, apply_retention_now, files_in, has, metric, put, state, until};
 use crate::support::{Cluster, run};
 
 #[tokio::test]
@@ -77,6 +77,9 @@ async fn in_a_shared_folder_each_member_removes_only_its_own_backups() {
             .len()
     };
     until("both have a backup", async || (members() == 2).then_some(())).await;
+    let newest = folder.list()["backups"].as_array().unwrap().last().unwrap()["name"].clone();
+    let records = folder.files("backups")[0].parent().unwrap().with_file_name("retention");
+    apply_retention_now(&records.join(newest.as_str().unwrap().split('-').nth(3).unwrap())).await;
     let last = *folder.numbers().last().unwrap();
     until("the second removes some", async || folder.numbers().last().is_some_and(|it| *it > last + 4).then_some(()))
         .await;
@@ -106,6 +109,9 @@ async fn only_expired_files_of_this_cluster_are_removed() {
     foreign.iter().for_each(|path| std::fs::write(path, "not ours").unwrap());
     ["--backup-interval=1s", "--backup-retention=1s"].iter().for_each(|flag| cluster.add_flag(0, (*flag).to_owned()));
     cluster.start_all().await;
+    until("there are enough newer backups", async || (folder.numbers().len() > 5).then_some(())).await;
+    assert!(first.exists(), "the shorter period must not apply yet");
+    apply_retention_now(&first.parent().unwrap().with_file_name("retention")).await;
     until("the first backup expires", async || (!first.exists() && !changes.exists()).then_some(())).await;
     cluster.kill(0);
     let numbers = folder.numbers();

@@ -67,15 +67,15 @@ fn a_clone_neither_contacts_the_original_nor_changes_its_backups() {
     drill.shell.variables.push((page.quotes("ETCD_BACKUP_TO"), destination.to_owned()));
 
     let ports: Vec<String> = free_ports(2).iter().map(u16::to_string).collect();
-    let words = [("DESTINATION", destination), ("TENANT", "shop"), ("22379", &*ports[0]), ("22380", &*ports[1])];
-    drill.on(0, &page.commands(), &words);
+    let words = [("DESTINATION", destination), ("22379", &*ports[0]), ("22380", &*ports[1])];
+    let restore = format!("{} {}", page.commands().trim_end(), page.quotes("--all --without-ports"));
+    drill.on(0, &restore, &words);
     let configuration = page::fenced_blocks(&page::read(PAGE), "yaml").concat();
     std::fs::write(drill.shell.home.join(page.quotes("clone.yaml")), drill.filled(0, &configuration, &words)).unwrap();
     let clone = drill.shell.start(&drill.filled(0, &page.commands(), &words));
     clone.line_with("ready to serve client requests");
     let members = drill.on(0, &page.commands(), &words);
     assert_eq!(members.lines().count(), 1, "{members}");
-    drill.on(0, &page.commands(), &words);
 
     for (tenant, value) in [("", "original"), ("--tenant shop", "of-the-tenant")] {
         let ctl = format!("kontiki ctl --endpoints http://127.0.0.1:{} {tenant}", ports[0]);
@@ -117,7 +117,6 @@ fn backup_failing() {
     drill.doctor_finds(&page, "backup-failing", "");
 
     assert!(drill.on(0, &page.commands(), &[("DIRECTORY", "manual")]).contains("Saved and verified a backup"));
-    drop(page.commands()); // these are for tenants
     std::fs::remove_file(obstacle).unwrap();
     drill.backed_up(destination, 2);
     assert!(drill.on(0, &page.commands(), &[]).contains("Restorable"));

@@ -119,7 +119,8 @@ fn watches_storm(drill: Drill) {
     }
     let revoke = drill.data_commands(&mut page);
     drill.on(0, &revoke, &[("USER", "wild"), ("ROLE", "wild")]);
-    assert!(watches(&drill) >= WATCHES, "open watches end without a restart, so the page asks for too much");
+    drill.shell.run(&format!("{} --user good:secret put app/event written", drill.ctl));
+    eventually(|| if watches(&drill) == 0 { Ok(()) } else { Err("the watches have not ended".to_owned()) });
     drill.on(0, &page.commands(), &[]);
     assert!(drill.shell.refused(&format!("{watch} app/ --prefix")).contains("permission denied"));
     assert_eq!(watches(&drill), 0);

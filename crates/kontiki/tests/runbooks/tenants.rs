@@ -120,6 +120,27 @@ fn wrong_restore() {
 }
 
 #[test]
+fn the_whole_cluster_is_lost() {
+    let page = "etcd/tenants/back-up-and-restore.md";
+    let mut page = Section::under(page, "Recover tenants after losing the whole cluster");
+    let directory = tempfile::tempdir().unwrap();
+    let destination = directory.path().to_str().unwrap();
+    let mut drill = Drill::start(3, &format!("backup-to: {destination}\nbackup-changes-interval: 100ms")).with_tenant();
+    let machines = [0, 1, 2];
+    put(&drill, &[], "key");
+    drill.shell.run(&format!("kontiki backup now --all --to {destination}"));
+    on(&mut drill, &machines, &format!("{STOP}\nrm -r {DATA}"));
+
+    let restore = page.commands();
+    for machine in machines {
+        drill.on(machine, &restore, &[("TOKEN", "restored-1")]);
+    }
+    on(&mut drill, &machines, START);
+    drill.healthy();
+    assert_eq!(machines.map(|machine| drill.get(machine, "key")), ["there"; 3]);
+}
+
+#[test]
 fn accidental_deletion() {
     let mut page = Section::page("etcd/runbooks/accidental-deletion.md");
     let mut drill = Drill::start(1, "backup-to: /var/backups/kontiki\nbackup-changes-interval: 100ms").with_tenant();
@@ -168,11 +189,14 @@ fn backup_failing() {
     drill.doctor_finds(&page, "tenant-backup-failing", "shop");
 
     drill.on(0, &page.commands(), &[("DIRECTORY", "manual")]);
-    drill.on(0, &page.commands(), &[("DIRECTORY", "manual")]);
     drill.shell.run("kontiki tenant restore trial --from manual --of shop");
     assert!(drill.shell.run("kontiki ctl --tenant trial get key").contains("written"));
     std::fs::remove_file(obstacle).unwrap();
     until_backed_up(&drill, destination);
+    // The settings have waited for the tenant, and are retried on their own schedule.
+    drill
+        .shell
+        .until(&format!("kontiki backup verify --from {} --all", drill.path(0, destination).display()), |ok, _| ok);
     drill.on(0, &page.commands(), &[]);
     drill.on(0, &page.commands(), &[]);
     assert!(drill.on(0, &page.commands(), &[]).contains("shop"));

@@ -1,6 +1,7 @@
 //! Tests of `kontiki standby` between Kontiki clusters. `clients/migration` tests it with etcd.
 
 mod cutover;
+mod emergencies;
 mod following;
 mod operations;
 mod prefixes;

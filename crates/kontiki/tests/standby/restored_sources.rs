@@ -95,3 +95,19 @@ async fn a_source_that_was_rolled_back_is_noticed_before_its_new_writes_are_repl
     assert_contains(&fails(&replication.command("standby follow --compare-interval=0s")), "differs from its source");
     assert_eq!(standby.ctl("get / --prefix"), "/lost\n1\n");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rebuilt_source_is_noticed_although_it_has_made_the_same_key_and_compacted() {
+    let (mut first, _second, replication) = two_clusters(&[]).await;
+    let Replication { source, standby, .. } = &replication;
+    source.ctl("put /heartbeat 1");
+    source.ctl("put /precious 1");
+    replication.follow("").end(Signal::TERM);
+    first.kill(0);
+    std::fs::remove_dir_all(first.data_dir(0)).unwrap();
+    first.start_member(0).await;
+    (0..4).for_each(|_| drop(source.ctl("put /heartbeat 1")));
+    source.ctl("compact 5");
+    assert_contains(&fails(&replication.command("standby follow")), "rebuilt");
+    assert_eq!(standby.ctl("get /precious"), "/precious\n1\n");
+}

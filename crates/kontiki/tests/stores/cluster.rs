@@ -102,6 +102,10 @@ impl Store {
         self.until_logged("ready to serve client requests");
     }
 
+    pub fn signal(&self, signal: Signal) {
+        self.process.as_ref().unwrap().signal(signal);
+    }
+
     /// Sends a signal, and waits until the process has ended.
     pub fn end(&mut self, signal: Signal) -> ExitStatus {
         self.process.take().unwrap().end(signal)

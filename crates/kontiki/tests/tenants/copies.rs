@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::Site;
+use super::restores::{OFTEN, settings_files, until_saved, until_settings};
 use crate::support::{refused, run, told, until};
 
 /// The value of the key in the backup that a restore chooses, unless it refuses to choose.
@@ -124,4 +125,80 @@ async fn a_dormant_tenant_whose_backups_have_disappeared_is_reported_and_saved_a
     std::fs::remove_dir_all(directory.path().join("tenant-settings")).unwrap();
     site.cluster.resume(0);
     until("the tenant is saved again", is_saved);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_clone_leaves_the_directory_of_a_dormant_tenant_alone() {
+    let directory = tempfile::tempdir().unwrap();
+    let destination = directory.path();
+    let flags = [&format!("--backup-to={}", destination.display()), OFTEN];
+    let mut original = Site::start(1, &flags).await;
+    original.told("tenant create shop");
+    original.told("ctl --tenant shop put key production");
+    until_saved(&original, destination, "shop");
+    until_settings(destination, |saved| saved["tenants"][0]["name"] == "shop");
+    let settings = settings_files(destination)[0].parent().unwrap().to_owned();
+    assert!(original.cluster.terminate(0).await.success());
+
+    let mut copy = Site::prepare(1, &flags);
+    let data_dirs = [original.cluster.data_dir(0), copy.cluster.data_dir(0)];
+    assert!(Command::new("cp").arg("-pR").args(data_dirs).status().unwrap().success());
+    // The original runs again, but its tenant stays dormant.
+    let saved = settings_files(destination).len();
+    original.cluster.start_all().await;
+    until("the original saves its settings", || settings_files(destination).len() > saved);
+    original.cluster.kill(0);
+    copy.cluster.add_flag(0, "--force-new-cluster".to_owned());
+    copy.cluster.start_all().await;
+    copy.insists("ctl --tenant shop put key test");
+    until_saved(&copy, destination, "shop");
+
+    let new = Site::start(1, &[]).await;
+    let name = settings.file_name().unwrap().to_str().unwrap();
+    new.told(&format!("tenant restore --all --from {} --cluster {name}", destination.display()));
+    assert_eq!(new.get("shop", "key"), "production");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn copies_that_cannot_see_each_other_move_an_unchanged_tenant_to_different_directories() {
+    let destinations = [(); 3].map(|()| tempfile::tempdir().unwrap());
+    let [first, one, other] = destinations.each_ref().map(tempfile::TempDir::path);
+    let backup_to = |destination: &Path| format!("--backup-to={}", destination.display());
+    let mut original = Site::start(1, &[&backup_to(first), OFTEN]).await;
+    original.told("tenant create shop");
+    original.told("ctl --tenant shop put key common");
+    until_saved(&original, first, "shop");
+    assert!(original.cluster.terminate(0).await.success());
+
+    let copy_all =
+        |from: &Path, to: &Path| assert!(Command::new("cp").arg("-pR").args([from, to]).status().unwrap().success());
+    let mut copies = [one, other].map(|destination| Site::prepare(1, &[&backup_to(destination), OFTEN]));
+    for copy in &mut copies {
+        let identity = original.cluster.flags(0).into_iter().filter(|flag| flag.starts_with("--initial-"));
+        identity.for_each(|flag| copy.cluster.add_flag(0, flag));
+        copy_all(&original.cluster.data_dir(0), &copy.cluster.data_dir(0));
+    }
+    // Both copies find that the original has gone on.
+    let saved = settings_files(first).into_iter().max();
+    original.cluster.start_all().await;
+    until("the original saves its settings", || settings_files(first).into_iter().max() > saved);
+    original.cluster.kill(0);
+    let directory_at = |destination: &Path| {
+        let names =
+            files(destination).into_iter().map(|file| file.ancestors().nth(2).unwrap().file_name().unwrap().to_owned());
+        names.max().unwrap()
+    };
+    for (copy, destination) in copies.iter_mut().zip([one, other]) {
+        copy_all(&first.join("."), destination);
+        copy.cluster.start_all().await;
+        until("the tenant has moved", || directory_at(destination) != directory_at(first));
+    }
+    assert_ne!(directory_at(one), directory_at(other));
+
+    // As in the moment before the settings name the new directory.
+    copies[0].cluster.kill(0);
+    std::fs::remove_dir_all(one.join("tenant-settings")).ok();
+    let taken = format!("/{}/", directory_at(one).to_str().unwrap());
+    let saved = copies[1].json(&format!("backup now --tenant shop --to {}", one.display()));
+    assert!(!saved["file"].as_str().unwrap().contains(&taken), "{saved}");
 }

@@ -100,8 +100,12 @@ async fn scheduled_backups_restore_one_tenant() {
     assert_eq!([site.get("shop", "key"), site.get("bank", "key")], ["shop", "bank"]);
     site.refuses(&format!("tenant restore other --from {place}"), "--of");
 
-    let verified = told(site.cluster.directory(), &["backup", "verify", "--all", &format!("--from={place}")]);
-    assert!(verified.contains("tenants/bank/"), "{verified}");
+    // Verification fails until the restored tenants have backups of their own.
+    until("all tenants can be restored", || {
+        let (status, verified, _) =
+            run(site.cluster.directory(), &["backup", "verify", "--all", &format!("--from={place}")]);
+        status.success() && verified.contains("tenants/bank/")
+    });
     std::fs::write(format!("{place}/tenants/blocked"), "").unwrap();
     site.told("tenant create blocked");
     let findings = || run(site.cluster.directory(), &site.words("doctor --scan-time=0")).1;

@@ -103,6 +103,26 @@ async fn unbinding_ends_requests_and_streams_on_every_member() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_cannot_confirm_its_tenant_directory_admits_only_administrators() {
+    let mut secured = Secured::start(3, &[STRICT]);
+    secured.issue("shop", "kontiki-tenant:shop");
+    create(&secured, "shop", "");
+    let at_first = format!("{OWNER} --consistency=s --command-timeout=2s --endpoints={}", secured.url(0));
+    let files = ["crt", "key"].map(|extension| secured.file(&format!("shop.{extension}")));
+    let (directory, ca) =
+        (secured.site.cluster.directory().to_owned(), secured.connector_files("shop").ca_file.unwrap());
+    let read = || {
+        let flags = ["--cacert", ca.to_str().unwrap(), "--cert", &files[0], "--key", &files[1]];
+        run(&directory, &at_first.split(' ').chain(flags).collect::<Vec<_>>()).1
+    };
+    until("the member has the key", || read().trim() == "shop");
+    secured.site.cluster.kill(1);
+    secured.site.cluster.kill(2);
+    assert_eq!(read(), "");
+    assert_eq!(secured.site.insists(&format!("{OWNER} --tenant shop --consistency=s")).trim(), "shop");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn certificates_stay_with_their_tenant_when_its_name_is_reused() {
     let secured = Secured::start(1, &[STRICT]);
     let site = &secured.site;

@@ -20,6 +20,7 @@ mod restores;
 mod secured;
 mod stale_majority;
 mod survivors;
+mod whole_cluster;
 
 use std::path::PathBuf;
 

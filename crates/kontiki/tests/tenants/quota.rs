@@ -29,6 +29,21 @@ async fn roles_count_toward_the_quota() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_raised_quota_takes_effect_while_the_member_that_raised_the_alarm_is_down() {
+    let mut site = Site::start(3, &[]).await;
+    site.told("tenant create small --port --quota 1MiB");
+    let at_last = site.channel("small", 2);
+    wait_for(async || match put(&at_last, "key", vec![1; 400_000]).await {
+        Err(status) if status.code() == Code::ResourceExhausted => Ok(()),
+        other => Err(format!("{other:?}")),
+    })
+    .await;
+    site.cluster.kill(2);
+    site.insists("tenant set small --quota 1GiB");
+    site.insists("ctl --tenant small put key value");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_tokens_of_a_user_with_a_huge_name_count_toward_the_quota() {
     let site = Site::start(1, &["--bcrypt-cost=4"]).await;
     site.told("tenant create small --port --quota 1MiB");

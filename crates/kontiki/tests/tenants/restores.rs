@@ -11,7 +11,7 @@ use crate::support::{refused, run, told, until};
 pub const OFTEN: &str = "--backup-changes-interval=200ms";
 
 /// All files below a directory, in order.
-fn files(directory: &Path) -> Vec<PathBuf> {
+pub fn files(directory: &Path) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
     let mut found: Vec<PathBuf> =
         entries.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect();
@@ -31,12 +31,16 @@ pub fn until_saved(site: &Site, destination: &Path, tenant: &str) {
     });
 }
 
+/// The files with settings, in order. One that is still being written would be lost if the caller killed the member.
+pub fn settings_files(destination: &Path) -> Vec<PathBuf> {
+    let is_whole = |file: &PathBuf| file.extension().is_some_and(|extension| extension == "settings");
+    files(&destination.join("tenant-settings")).into_iter().filter(is_whole).collect()
+}
+
 /// Waits until the newest saved settings meet a condition.
 pub fn until_settings(destination: &Path, are_saved: impl Fn(&Value) -> bool) {
     until("the settings are saved", || {
-        // A file that is still being written would be lost if the caller killed the member.
-        let is_whole = |file: &PathBuf| file.extension().is_none_or(|extension| extension != "part");
-        let newest = files(&destination.join("tenant-settings")).into_iter().rfind(is_whole);
+        let newest = settings_files(destination).pop();
         let text = newest.and_then(|file| std::fs::read_to_string(file).ok()).unwrap_or_default();
         text.lines().nth(1).and_then(|line| serde_json::from_str(line).ok()).is_some_and(|saved| are_saved(&saved))
     });
@@ -286,17 +290,17 @@ async fn stale_settings_are_reported_and_hide_no_tenant_from_a_restore() {
     let own = settings.file_name().unwrap().to_str().unwrap();
     assert!(site.told(&format!("{all} --cluster {own}")).contains("shop: not restored"));
 
-    let aside = directory.path().join("aside");
-    std::fs::rename(&settings, &aside).unwrap();
-    std::fs::write(&settings, "").unwrap();
+    // The member adds no settings to encrypted ones.
+    until_settings(directory.path(), |settings| saved(settings, "shop")["branch"] == 1);
+    let plain = settings_files(directory.path());
+    plain.iter().for_each(|file| std::fs::rename(file, file.with_extension("settings.age")).unwrap());
     site.told("tenant create late");
     site.told("ctl --tenant late put key value");
     until_saved(&site, directory.path(), "late");
     let findings = || run(site.cluster.directory(), &site.words("doctor --scan-time=0")).1;
     until("the doctor reports the settings", || findings().contains("settings of the tenants cannot"));
     site.cluster.kill(0);
-    std::fs::remove_file(&settings).unwrap();
-    std::fs::rename(&aside, &settings).unwrap();
+    plain.iter().for_each(|file| std::fs::rename(file.with_extension("settings.age"), file).unwrap());
 
     std::fs::remove_dir_all(site.cluster.data_dir(0)).unwrap();
     site.cluster.start_member(0).await;
@@ -323,8 +327,7 @@ async fn snapshots_and_restores_of_the_default_tenant_say_that_they_omit_the_oth
     site.told("tenant create shop");
     site.told("snapshot save shop.db --tenant shop");
     site.told("backup now --to manual");
-    let advice = "`kontiki tenant restore --all";
-    assert!(warnings(&site, "snapshot save default.db").contains(advice));
+    assert!(warnings(&site, "snapshot save default.db").contains("`kontiki backup now --all`"));
     assert!(site.cluster.terminate(0).await.success());
 
     let save_stopped = format!("snapshot save stopped.db --data-dir {}", site.cluster.data_dir(0).display());
@@ -338,7 +341,7 @@ async fn snapshots_and_restores_of_the_default_tenant_say_that_they_omit_the_oth
         ("snapshot restore shop.db --data-dir four", false),
     ] {
         let (status, _, error) = run(site.cluster.directory(), &Vec::from_iter(line.split(' ')));
-        assert!(status.success() && error.contains(advice) == omits_tenants, "{line}: {error}");
+        assert!(status.success() && error.contains("only the default tenant") == omits_tenants, "{line}: {error}");
     }
     told(site.cluster.directory(), &["check", "one"]);
 }

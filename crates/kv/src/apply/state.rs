@@ -30,6 +30,8 @@ pub(crate) const DOWNGRADE_ROW: &[u8] = b"downgrade";
 pub(crate) const STANDBY_ROW: &[u8] = b"standby";
 /// The prefix of the rows with the parts of a standby's large command.
 pub(crate) const STAGED_ROWS: &[u8] = b"standby/";
+/// The place in its source's history that a standby has recorded.
+pub(crate) const SOURCE_PLACE_ROW: &[u8] = b"standby-place";
 
 /// Everything that commands change.
 #[derive(Debug)]
@@ -104,22 +106,27 @@ impl State {
         })
     }
 
-    /// Replaces this state by a stand-in that shows the present revision, and returns the real state. This takes
-    /// constant time. The two share the active memtable, in which readers ignore versions above their revision.
-    pub(crate) fn detach(&mut self) -> State {
-        assert!(!self.is_stand_in, "one thread at a time applies commands");
-        let stand_in = State {
+    /// A state for readers that stays at the present revision.
+    pub(crate) fn stand_in(&self) -> State {
+        State {
             view: self.view.clone(),
             fences: self.fences.for_readers(),
             arena: Arena::default(),
             auth: self.auth.clone(),
             alarms: self.alarms.clone(),
             standby: self.standby.clone(),
-            // The journal stays with the readers, so that it never shows more than the state that they see.
-            journal: std::mem::take(&mut self.journal),
+            journal: Journal::default(),
             is_stand_in: true,
             ..*self
-        };
+        }
+    }
+
+    /// Replaces this state by a stand-in that shows the present revision, and returns the real state. This takes
+    /// constant time. The two share the active memtable, in which readers ignore versions above their revision.
+    pub(crate) fn detach(&mut self) -> State {
+        assert!(!self.is_stand_in, "one thread at a time applies commands");
+        // The journal stays with the readers, so that it never shows more than the state that they see.
+        let stand_in = State { journal: std::mem::take(&mut self.journal), ..self.stand_in() };
         let real = std::mem::replace(self, stand_in);
         real.journal.begin(); // a reader may begin the stand-in's journal meanwhile
         real
@@ -195,9 +202,14 @@ pub(crate) fn cluster_row(view: &View, row: &[u8]) -> Result<Option<FeatureLevel
 pub(crate) fn check_cluster_row(key: &[u8], row: &[u8]) -> Result<(), KvError> {
     match key {
         STANDBY_ROW => decode_record(row).map(drop),
+        SOURCE_PLACE_ROW => decode_place(row).map(drop),
         _ if key.starts_with(STAGED_ROWS) => Ok(()),
         _ => decode_version(&Bytes::copy_from_slice(row)).map(drop),
     }
+}
+
+pub(crate) fn decode_place(row: &[u8]) -> Result<standby::EncodedPlace, KvError> {
+    row.try_into().map_err(|_| KvError::Damaged { table: Table::Cluster, what: "unreadable place of the source" })
 }
 
 fn decode_record(row: &[u8]) -> Result<Record, KvError> {

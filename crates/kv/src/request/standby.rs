@@ -13,7 +13,7 @@ use crate::request::{Accounts, KeyValue};
 const VERSION: u8 = 1;
 
 /// The replication between this store and one other.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Record {
     /// Which of the two stores this is.
     pub role: Role,
@@ -37,7 +37,7 @@ pub struct Record {
 }
 
 /// The part that a store has in a replication.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Role {
     /// This store is the standby.
     Standby,
@@ -46,18 +46,18 @@ pub enum Role {
 }
 
 /// The other store.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Peer {
     /// The ID in its responses.
     pub cluster_id: u64,
-    /// Its addresses. They are only displayed.
+    /// Its addresses, as the follower was given them.
     pub endpoints: String,
     /// True if `kontiki import` has created the record. Only then may an import promote the standby without a fence.
     pub is_import: bool,
 }
 
 /// The state of a replication.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Phase {
     /// A snapshot is being copied. The keys do not form a state that the source ever had.
     Copying {
@@ -76,21 +76,37 @@ pub enum Phase {
     Promoted {
         /// The revision at which it began to accept writes.
         revision: i64,
-        /// True if the source was neither fenced nor drained.
-        forced: bool,
+        /// How it has done so.
+        takeover: Takeover,
     },
 }
 
+/// How a standby takes over. The first two variants have the encodings of `false` and `true`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Takeover {
+    /// The source was fenced and drained.
+    Drained,
+    /// By force. The source has been sealed since, or the operator looks after it.
+    Forced,
+    /// By force, and the source has yet to be sealed. This needs feature level 1.
+    Contested,
+    /// By force, beside a source that must never be sealed. This needs feature level 1.
+    Independent,
+}
+
+/// A place in a store's history, as `kontiki-history` encodes it.
+pub type EncodedPlace = [u8; 16];
+
 /// What the follower has last observed. Times are milliseconds since 1970, by the clock of the store with the record.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Report {
-    /// A random number that identifies the follower's process.
+    /// A random number that identifies the follower's process. A cutover uses its epoch.
     pub follower: u64,
     /// The time of the report.
     pub at_ms: u64,
     /// When the source last responded.
     pub source_seen_ms: u64,
-    /// The source's revision at that time.
+    /// The source's revision at that time. In the report of a cutover, the revision that the source may reach.
     pub source_revision: i64,
     /// The standby's revision.
     pub standby_revision: i64,
@@ -105,7 +121,7 @@ pub struct Report {
 }
 
 /// The result of comparing both stores at one revision.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Comparison {
     /// That revision.
     pub revision: i64,
@@ -135,6 +151,12 @@ impl Record {
     #[must_use]
     pub fn difference(&self) -> Option<&Comparison> {
         self.report.comparison.as_ref().filter(|comparison| comparison.difference.is_some())
+    }
+
+    /// True if the standby has taken over from a source that may still accept writes.
+    #[must_use]
+    pub fn is_contested(&self) -> bool {
+        matches!(self.phase, Phase::Promoted { takeover: Takeover::Contested, .. })
     }
 
     /// True if the standby has taken over.
@@ -204,13 +226,17 @@ pub enum Action {
     Resume,
     /// Ends the replication, and raises the standby's revision by `bump`. A forced promotion with a bump also compacts
     /// the history, because clients may know other revisions with the same numbers.
-    Promote { bump: u64, forced: bool },
+    Promote { bump: u64, takeover: Takeover },
     /// Removes the record of a store that is not a standby.
     Forget,
     /// Stores a part of a command that is too large for one log entry. A part at offset zero discards the earlier ones.
     Stage { offset: u64, bytes: Bytes },
     /// Carries out the command whose parts were stored.
     ApplyStaged { checksum: u32 },
+    /// Records that the source of a contested takeover has been sealed, or is gone. This needs feature level 1.
+    Settle,
+    /// Records a place that the source has reached. This needs feature level 1.
+    SourcePlace(EncodedPlace),
 }
 
 /// Why a command had no effect. A replay may have applied the revisions before the one that it refuses.
@@ -289,7 +315,20 @@ impl Action {
             Action::Forget => "standby_forget",
             Action::Stage { .. } => "standby_stage",
             Action::ApplyStaged { .. } => "standby_apply_staged",
+            Action::Settle => "standby_settle",
+            Action::SourcePlace(_) => "standby_source_place",
         }
+    }
+
+    /// True if members of release 0.1.3 cannot apply it.
+    #[must_use]
+    pub fn needs_level(&self) -> bool {
+        matches!(
+            self,
+            Action::Promote { takeover: Takeover::Contested | Takeover::Independent, .. }
+                | Action::Settle
+                | Action::SourcePlace(_)
+        )
     }
 }
 
@@ -308,7 +347,7 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
 pub struct Fence {
     /// The low bits of the cutover's epoch.
     token: u64,
-    /// True if a Kontiki source also stops serving reads.
+    /// True for a *seal*: a Kontiki source also stops serving reads, and refuses to disarm its fences.
     pub stops_reads: bool,
 }
 
@@ -346,6 +385,12 @@ impl Fence {
     #[must_use]
     pub fn member(self) -> u64 {
         Fence::TAG | self.token | if self.stops_reads { Fence::STOPS_READS } else { 0 }
+    }
+
+    /// True if `alarm disarm` must not lift this fence from a Kontiki store that has those fences.
+    #[must_use]
+    pub fn is_sealed_among(self, raised: &[Fence]) -> bool {
+        self.stops_reads || raised.iter().any(|fence| fence.stops_reads)
     }
 
     /// True if the fence belongs to the cutover with this epoch.

@@ -165,6 +165,7 @@ async fn enter(raw: PlainSocket, client: Option<SocketAddr>, port: &Port) -> Opt
         certificate_name,
         certificate_not_before,
         server_name: socket.server_name(),
+        at: std::time::Instant::now(),
         streams: Arc::default(),
     };
     let Ok(http2) = timeout_at(deadline, socket.speaks_http2()).await else {

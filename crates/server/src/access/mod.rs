@@ -15,6 +15,7 @@ mod asks;
 mod audit;
 mod callers;
 mod rules;
+mod standing;
 /// Decides about a request to `/tenants`. Those who may change the members may change the tenants.
 pub(crate) async fn administrator(server: &Server, verb: &http::Method, path: &str) -> Result<(), Status> {
     // This member may not know yet that authentication is on.
@@ -50,6 +51,7 @@ use crate::shared::Server;
 pub(crate) use asks::{NeedsPermission, NoRequest};
 pub(crate) use callers::{caller, gateway_caller, is_certified};
 use rules::{Rule, rule};
+pub(crate) use standing::Permit;
 
 /// How a call was allowed.
 #[derive(Debug)]
@@ -164,9 +166,21 @@ pub(crate) async fn enter(server: &Server, method: Method) -> Result<(), Status>
     }
 }
 
+/// Decides about a request that goes on reading for as long as its stream is open.
+pub(crate) async fn admit_stream(
+    server: &Server,
+    method: Method,
+    request: &(dyn NeedsPermission + Sync),
+) -> Result<Permit, Status> {
+    Ok(match admit(server, method, request).await? {
+        Pass::Open => Permit::default(),
+        Pass::As(admitted) => Permit::of(admitted.subject, request.needs(&server.settings)?),
+    })
+}
+
 /// Decides about a new watch. The error is the text that etcd's clients expect, in the form of Go's gRPC library.
-pub(crate) async fn watch<R: NeedsPermission + Sync>(server: &Server, creation: &R) -> Result<(), String> {
-    admit(server, Method::Watch, creation).await.map(|_| ()).map_err(|status| match errors::cause(&status) {
+pub(crate) async fn watch<R: NeedsPermission + Sync>(server: &Server, creation: &R) -> Result<Permit, String> {
+    admit_stream(server, Method::Watch, creation).await.map_err(|status| match errors::cause(&status) {
         Some(OperationError::InvalidAuthToken) => go_text(Code::Unauthenticated, status.message()),
         Some(OperationError::AuthOldRevision | OperationError::UserEmpty) => {
             go_text(Code::InvalidArgument, status.message())

@@ -22,8 +22,7 @@ use crate::{access, errors};
 struct Stream {
     server: Arc<Server>,
     method: Method,
-    /// See [`snapshot::TIMELINES_HEADER`].
-    wants_timelines: bool,
+    wanted: snapshot::Wanted,
     terms: Terms,
     requests: MessageReader,
     responses: ResponseStream,
@@ -81,7 +80,8 @@ fn admit(
     };
     // A stream may still be open when authentication is switched on.
     let server = server.called(access::caller(&request));
-    let wants_timelines = info.method == Method::Snapshot && request.headers().contains_key(snapshot::TIMELINES_HEADER);
+    let wanted =
+        if info.method == Method::Snapshot { snapshot::Wanted::by(request.headers()) } else { Default::default() };
     let requests = grpc::requests(request.into_body(), server.settings.message_bytes_max(), gzip);
     let method = info.method;
     let headers = if method == Method::Snapshot { snapshot::headers(&server) } else { Default::default() };
@@ -94,12 +94,12 @@ fn admit(
             _ => responses.charge_to(&memory.responses, memory.eviction()),
         }
     }
-    Ok(Stream { server, method, wants_timelines, terms, requests, responses })
+    Ok(Stream { server, method, wanted, terms, requests, responses })
 }
 
 impl Stream {
     async fn run(&mut self) -> Result<(), Status> {
-        let Stream { server, method, wants_timelines, terms, requests, responses } = self;
+        let Stream { server, method, wanted, terms, requests, responses } = self;
         let server = &*server;
         let work = pin!(async {
             tokio::select! {
@@ -107,7 +107,7 @@ impl Stream {
                 status = server.leaderless(), if terms.needs_leader => Err(status),
                 status = server.stopped() => Err(status),
                 error = Box::pin(server.store.until_replaced()), if method.shows_data() => Err(errors::store(error)),
-                result = serve(server, *method, *wants_timelines, requests, responses) => result,
+                result = serve(server, *method, *wanted, requests, responses) => result,
             }
         });
         match terms.timeout {
@@ -121,12 +121,12 @@ impl Stream {
 async fn serve(
     server: &Arc<Server>,
     method: Method,
-    wants_timelines: bool,
+    wanted: snapshot::Wanted,
     requests: &mut MessageReader,
     responses: &mut ResponseStream,
 ) -> Result<(), Status> {
     Box::pin(access::enter(server, method)).await?;
-    if matches!(method, Method::RangeStream | Method::Snapshot) && !wants_timelines {
+    if matches!(method, Method::RangeStream | Method::Snapshot) && !wanted.timelines {
         server.begin_bulk().await?;
     }
     let counters = server.metrics.call(method);
@@ -135,10 +135,7 @@ async fn serve(
         Method::LeaseKeepAlive => Box::pin(lease_keep_alive::serve(server, counters, requests, responses)),
         Method::RangeStream => Box::pin(range_stream::serve(server, counters, requests, responses)),
         Method::HealthWatch => Box::pin(health::serve(counters, requests, responses)),
-        Method::Snapshot if wants_timelines => {
-            Box::pin(snapshot::serve_timelines(server, counters, requests, responses))
-        }
-        Method::Snapshot => Box::pin(snapshot::serve(server, counters, requests, responses)),
+        Method::Snapshot => Box::pin(snapshot::serve(server, wanted, counters, requests, responses)),
         Method::Observe => Box::pin(election::observe(server, counters, requests, responses)),
         _ => unreachable!("{method:?} is unary"),
     };

@@ -79,8 +79,8 @@ pub(crate) async fn observe(
 ) -> Result<(), Status> {
     server.allow_blocking().await; // an election can have any number of candidates
     let request: LeaderRequest = only_request(counters, requests).await?;
-    access::admit(server, Method::Observe, &request).await?;
-    let mut observer = Observer::new(server, &request.name);
+    let permit = access::admit_stream(server, Method::Observe, &request).await?;
+    let mut observer = Observer::new(server, &request.name, permit);
     loop {
         responses.ready().await?;
         let changes = tokio::select! {
@@ -98,6 +98,7 @@ pub(crate) async fn observe(
 /// Follows the leaders of an election.
 pub(crate) struct Observer<'f> {
     server: &'f Server,
+    permit: access::Permit,
     prefix: Bytes,
     /// Watches the leader's key, or the whole queue if there is no leader.
     watch: Option<WatchStream>,
@@ -105,14 +106,16 @@ pub(crate) struct Observer<'f> {
 }
 
 impl<'f> Observer<'f> {
-    pub(crate) fn new(server: &'f Server, name: &[u8]) -> Observer<'f> {
-        Observer { server, prefix: queue_keys::prefix(name), watch: None, ready: Vec::new() }
+    pub(crate) fn new(server: &'f Server, name: &[u8], permit: access::Permit) -> Observer<'f> {
+        Observer { server, permit, prefix: queue_keys::prefix(name), watch: None, ready: Vec::new() }
     }
 
     /// The next leader, or the next values of the current one. The caller charges them to the tenant at once.
     pub(crate) async fn next(&mut self) -> Result<Vec<LeaderResponse>, Status> {
         let server = self.server;
-        server.gated(pin!(self.changes())).await
+        let changes = server.gated(pin!(self.changes())).await?;
+        self.permit.confirm(server)?;
+        Ok(changes)
     }
 
     async fn changes(&mut self) -> Result<Vec<LeaderResponse>, Status> {

@@ -109,6 +109,11 @@ pub(crate) async fn alarm(server: &Server, request: rpc::AlarmRequest) -> Result
     };
     if raise {
         server.check_alarm_limit()?;
+    } else if alarm == Alarm::Corrupt && server.store.is_sealed_against(request.member_id) {
+        return Err(Status::failed_precondition(
+            "kontiki: this alarm keeps a store that its standby has replaced from accepting writes. To undo an \
+             unfinished cutover, run `kontiki standby abort`. If the standby is lost, add --standby-is-gone",
+        ));
     }
     let applied = propose(server, Command::Alarm { raise, member: request.member_id, alarm }).await?;
     let header = server.header_at(applied.revision, applied.term);

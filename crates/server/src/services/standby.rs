@@ -31,9 +31,10 @@ pub(crate) async fn call(server: &Arc<Server>, body: Bytes) -> Result<Bytes, Sta
         Request::Apply(command) => check_action(server, &command.action, bytes.len()).await?,
         Request::Page { .. } => server.begin_bulk().await?,
         Request::Status | Request::Leases { .. } | Request::Lease { .. } | Request::Accounts => {}
+        Request::Unseal { .. } | Request::SourcePlace | Request::PlaceAfter(_) => {}
     }
     drop(bytes);
-    let is_read = !matches!(request, Request::Apply(_));
+    let is_read = !matches!(request, Request::Apply(_) | Request::Unseal { .. });
     let extent = if is_read { footprint::of_method(Method::Standby) } else { footprint::Extent::default() };
     let reservation = server.reserve(extent, COPIES).await?;
     let response = pass.server(server).store.serve_standby(request).await.map_err(errors::store)?;
@@ -52,6 +53,9 @@ async fn check_action(server: &Server, action: &Action, bytes: usize) -> Result<
         }
         let reached = server.cluster().require(Feature::Standby).await;
         return reached.map_err(|refusal| Status::unavailable(format!("kontiki: {refusal}")));
+    }
+    if action.needs_level() && !server.store.has_timelines() {
+        return Err(Status::failed_precondition("kontiki: this change of the standby needs feature level 1"));
     }
     if server.tenant.is_none() {
         return Ok(());

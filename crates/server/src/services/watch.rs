@@ -44,6 +44,7 @@ pub(crate) async fn serve(
                 }
                 let mut response = Some(response);
                 while let Some(ready) = response {
+                    session.confirm(&ready)?;
                     let is_long = matches!(&ready.kind, WatchKind::Events(events) if events.len() > MANY_EVENTS);
                     block_if(is_long, || write(server, &session, ready, counters, &mut out))?;
                     response = if out.is_full() { None } else { session.try_next() };

@@ -1,14 +1,15 @@
 //! The watches of one stream, for gRPC and the JSON gateway. Responses that are ready for the same watch are joined.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::pin::pin;
 
 use kontiki_api::rpc::{
     WatchCreateRequest, WatchRequest, watch_create_request::FilterType, watch_request::RequestUnion,
 };
 use kontiki_store::{SharedEvent, WatchCreate, WatchKind, WatchResponse, WatchStream};
+use tonic::Status;
 
-use crate::access;
+use crate::access::{self, Permit};
 use crate::convert;
 use crate::shared::Server;
 use crate::traffic::Usage;
@@ -20,14 +21,21 @@ const JOINED_BYTES_MAX: usize = 512 * 1024;
 /// No request is read while this many responses to earlier ones wait.
 const UNANSWERED_MAX: usize = 16;
 
+/// How the events of one watch are sent.
+#[derive(Default)]
+struct Terms {
+    /// True if the client accepts large responses in fragments.
+    fragments: bool,
+    permit: Permit,
+}
+
 /// The watches of one stream.
 pub(crate) struct WatchSession<'f> {
     server: &'f Server,
     stream: WatchStream,
-    /// For each creation that was not answered yet, in order: true if the client accepts large responses in fragments.
-    creating: VecDeque<bool>,
-    /// Watches whose client accepts large responses in fragments.
-    fragmenting: BTreeSet<i64>,
+    /// The creations that were not answered yet, in order.
+    creating: VecDeque<Terms>,
+    watches: BTreeMap<i64, Terms>,
     /// A response that could not be joined with the previous one.
     stashed: Option<WatchResponse>,
 }
@@ -38,7 +46,7 @@ impl<'f> WatchSession<'f> {
             server,
             stream: server.store.watch_stream(),
             creating: VecDeque::new(),
-            fragmenting: BTreeSet::new(),
+            watches: BTreeMap::new(),
             stashed: None,
         }
     }
@@ -53,10 +61,15 @@ impl<'f> WatchSession<'f> {
         match request.request_union {
             Some(RequestUnion::CreateRequest(create)) => {
                 self.server.traffic.note(Usage::Watch, &create.key, &create.range_end);
-                self.creating.push_back(create.fragment);
                 match access::watch(self.server, &create).await {
-                    Ok(()) => self.stream.create(creation(create)),
-                    Err(reason) => self.stream.refuse(reason),
+                    Ok(permit) => {
+                        self.creating.push_back(Terms { fragments: create.fragment, permit });
+                        self.stream.create(creation(create));
+                    }
+                    Err(reason) => {
+                        self.creating.push_back(Terms::default());
+                        self.stream.refuse(reason);
+                    }
                 }
             }
             Some(RequestUnion::CancelRequest(cancel)) => self.stream.cancel(cancel.watch_id),
@@ -82,7 +95,15 @@ impl<'f> WatchSession<'f> {
 
     /// True if the client accepts large responses of this watch in fragments.
     pub(crate) fn fragments(&self, watch_id: i64) -> bool {
-        self.fragmenting.contains(&watch_id)
+        self.watches.get(&watch_id).is_some_and(|terms| terms.fragments)
+    }
+
+    /// Checks that the client may still see a response. An error ends the stream.
+    pub(crate) fn confirm(&mut self, response: &WatchResponse) -> Result<(), Status> {
+        if !matches!(response.kind, WatchKind::Events(_)) || !self.server.store.auth_enabled() {
+            return Ok(());
+        }
+        self.watches.entry(response.watch_id).or_default().permit.confirm(self.server)
     }
 
     /// Joins responses that are ready for the same watch, and updates the state. Only consecutive responses are joined:
@@ -116,15 +137,17 @@ impl<'f> WatchSession<'f> {
     fn note(&mut self, response: &WatchResponse) {
         match &response.kind {
             WatchKind::Created => {
-                if self.creating.pop_front() == Some(true) {
-                    self.fragmenting.insert(response.watch_id);
-                }
+                // Most watches have the default terms, which need no memory.
+                match self.creating.pop_front().filter(|terms| terms.fragments || terms.permit.has_user()) {
+                    Some(terms) => self.watches.insert(response.watch_id, terms),
+                    None => self.watches.remove(&response.watch_id),
+                };
             }
             WatchKind::Rejected(_) => {
                 self.creating.pop_front();
             }
             WatchKind::Canceled { .. } => {
-                self.fragmenting.remove(&response.watch_id);
+                self.watches.remove(&response.watch_id);
             }
             WatchKind::Events(events) => {
                 self.server.traffic.note_all(Usage::Event, events.iter().map(|event| (&event.kv.key[..], &[][..])));

@@ -3,6 +3,7 @@
 mod apart;
 mod ceilings;
 mod cold_reads;
+mod directory_check;
 pub(crate) mod hashes;
 pub(crate) mod memory;
 pub(crate) mod refused_compaction;
@@ -53,6 +54,7 @@ pub(crate) struct Server {
     /// Checksums that were reported to clients.
     pub(crate) hashes: Arc<Hashes>,
     pub(crate) refused_compaction: Arc<refused_compaction::RefusedCompaction>,
+    pub(crate) directory_check: Arc<directory_check::DirectoryCheck>,
     /// Counts the use of keys while somebody asks for it.
     pub(crate) traffic: Arc<Traffic>,
     /// What the members said when they were last asked.
@@ -177,6 +179,7 @@ impl Server {
             turns,
             hashes,
             refused_compaction: Arc::default(),
+            directory_check: Arc::default(),
             traffic: Arc::default(),
             facts: Arc::default(),
             refusals: watch::Sender::default(),

@@ -172,6 +172,17 @@ impl Scope {
         self.host.backup_tokens(self.tenant.record.id).branch
     }
 
+    /// See [`SETTINGS_NONCE_HEADER`](crate::SETTINGS_NONCE_HEADER).
+    pub(crate) fn settings_nonces(&self) -> [u32; 2] {
+        let is_scheduled = self.cluster.backups().interval_ms.load(std::sync::atomic::Ordering::Relaxed) > 0;
+        if is_scheduled { self.host.settings_nonces() } else { [0; 2] }
+    }
+
+    /// The encoded timelines of the tenant directory, which tell this cluster from its copies and say nothing about tenants.
+    pub(crate) async fn directory_timelines(&self) -> Result<Vec<u8>, Status> {
+        Ok(self.host.directory_timelines().await.map_err(errors::tenant)?.encode())
+    }
+
     /// The members as a tenant's clients see them: with their IDs, which responses name, and nothing else of the cluster.
     pub fn members(&self) -> Vec<rpc::Member> {
         let record = &self.tenant.record;

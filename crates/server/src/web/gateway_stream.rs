@@ -95,6 +95,7 @@ async fn watch(
                 None => more_requests = false,
             },
             response = session.next() => {
+                session.confirm(&response)?;
                 let limit = session.fragments(response.watch_id).then_some(server.settings.request_bytes_max);
                 let parts = watch_wire::parts(|revision| server.header(revision), &response, limit);
                 let encoded = charged_lines(server, counters, parts.into_iter().map(|part| part.message()))?;
@@ -130,8 +131,8 @@ async fn observe(
 ) -> Result<(), Status> {
     let request: LeaderRequest = requests.next().await?.unwrap_or_default();
     counters.received(0);
-    access::admit(server, Method::Observe, &request).await?;
-    let mut observer = election::Observer::new(server, &request.name);
+    let permit = access::admit_stream(server, Method::Observe, &request).await?;
+    let mut observer = election::Observer::new(server, &request.name, permit);
     loop {
         let encoded = charged_lines(server, counters, observer.next().await?)?;
         send(lines, encoded).await?;

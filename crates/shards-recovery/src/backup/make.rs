@@ -14,7 +14,8 @@ use kontiki_shards::{Client, StoreId};
 use kontiki_txn::Timestamp;
 
 use super::branch::{Author, Branches};
-use super::timeline::{self, Files};
+use super::legacy::{self, Files};
+use super::timeline;
 use super::{layers, orders, retention};
 use crate::error::BackupError;
 use crate::repository::{Backup, Repository};
@@ -236,7 +237,7 @@ fn prepare(
         return Err(BackupError::LayerNotShared { path: repository.destination.show(&missing) });
     }
     let files_kind = if backup.is_scheduled { Files::Backups } else { Files::ManualBackups };
-    let announced = repository.host.wait(timeline::announce(client, files_kind, backup.at))?;
+    let announced = repository.host.wait(legacy::announce(client, files_kind, backup.at))?;
     // A manual backup is worth having without it. If the stores find that backup, they begin a new timeline, which is safe.
     if backup.is_scheduled {
         announced?;

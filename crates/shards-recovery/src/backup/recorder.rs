@@ -11,7 +11,8 @@ use kontiki_txn::{KeyChange, KeyError, Timestamp};
 
 use super::branch::{Author, Branches};
 use super::duties::Monitor;
-use super::timeline::{self, Files};
+use super::legacy::{self, Files};
+use super::timeline;
 use crate::error::BackupError;
 use crate::repository::{Repository, Segment};
 
@@ -218,7 +219,7 @@ impl<'s> Recorder<'s> {
         };
         self.await_decisions(until)?;
         Branches { repository, client, author: Author::Store(self.context.store.id()) }.announce()?;
-        self.context.wait(timeline::announce(client, Files::Changes, until))?;
+        self.context.wait(legacy::announce(client, Files::Changes, until))?;
         let segment = Segment { after: self.saved, until };
         let path = repository.segment_path(&segment);
         let mut last_blocks =

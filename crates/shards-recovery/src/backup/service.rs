@@ -7,9 +7,9 @@ use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::Bytes;
-use kontiki_backups::heads::OtherWriters;
+use kontiki_backups::heads::{OtherWriters, SecondWriter};
 use kontiki_backups::retention::Retention;
-use kontiki_backups::scheduler::{self, Backoff, Schedule, Scheduler, Survey, Task};
+use kontiki_backups::scheduler::{self, Backoff, Schedule, Scheduler, Survey, Task, periods_of};
 use kontiki_backups::time::milliseconds;
 use kontiki_backups::{Host, Interrupted};
 use kontiki_shards::backup::{Job, Order, Outcome, Subject};
@@ -218,6 +218,9 @@ impl Service {
             Subject::Changes => "Cannot save changes to the change log",
             Subject::Removal => "Cannot remove expired backups",
             Subject::Sharing => "The backup destination is not shared",
+            Subject::OtherWriter if matches!(problem, BackupError::SecondWriter(SecondWriter::Unknown(_))) => {
+                "The backup destination may have a second writer"
+            }
             Subject::OtherWriter => "The backup destination has a second writer",
         };
         let problem = problem.to_string();
@@ -450,6 +453,15 @@ impl scheduler::Subject for Service {
         self.monitor.state().backup.succeeded = Some(self.host().now());
         tracing::info!(file = made.file, ranges = made.ranges, bytes = made.written, "saved and verified a backup");
         Ok(Some((repository, backup)))
+    }
+
+    fn periods(&self, (repository, _): &Self::Backup) -> String {
+        periods_of(&repository.directory(), None)
+    }
+
+    fn oldest_ms(&self, (repository, _): &Self::Backup) -> Result<Option<u64>, BackupError> {
+        let backups = repository.backups()?;
+        Ok(backups.iter().find(|backup| backup.is_scheduled).map(|backup| backup.at.physical()))
     }
 
     fn expire(&self, rule: Retention, (repository, _): &Self::Backup) -> Result<(), BackupError> {

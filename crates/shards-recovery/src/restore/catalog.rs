@@ -150,3 +150,6 @@ fn update_head(chosen: &mut Chosen) -> Result<(), RestoreError> {
     chosen.manifest.head.timestamp = chosen.manifest.head.timestamp.max(chosen.at);
     Ok(())
 }
+
+#[cfg(test)]
+mod tests;

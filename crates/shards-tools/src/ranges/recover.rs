@@ -42,15 +42,17 @@ pub async fn run(cluster: &Cluster, lost: &BTreeSet<StoreId>, accepts_loss: bool
     let known = cluster.status.stores.iter().map(|store| store.info.clone()).collect();
     let recovery = Recovery { host: &Host::real(), client: &cluster.client, stores: cluster, known, lost };
     let mut losses = recovery.forecast().await.map_err(failure)?;
+    let mut still_lost = lost.clone();
     if accepts_loss {
         losses.clear();
-        if let Err(error) = recovery.carry_out(&mut losses).await {
+        let outcome = recovery.carry_out(&mut losses).await;
+        if outcome.is_err() {
             // A second run no longer sees what the first has given up.
-            losses.iter().for_each(|loss| {
+            for loss in &losses {
                 eprintln!("this recovery step may already have been applied: {}", describe(cluster, loss));
-            });
-            return Err(failure(error));
+            }
         }
+        still_lost = outcome.map_err(failure)?;
     }
     let losses: Vec<String> = losses.iter().map(|loss| describe(cluster, loss)).collect();
     let named = list(&lost.iter().copied().collect::<Vec<_>>());
@@ -65,8 +67,8 @@ pub async fn run(cluster: &Cluster, lost: &BTreeSet<StoreId>, accepts_loss: bool
         ),
     };
     if accepts_loss {
-        let retired = recovery.retire().await.inspect_err(|_| eprintln!("{text}"));
-        text += &next_steps(&retired.map_err(failure)?);
+        let retired = recovery.retire(&still_lost).await.inspect_err(|_| eprintln!("{text}"));
+        text += &next_steps(&retired.map_err(failure)?, &still_lost);
     } else {
         text += "\nNothing was changed. If these stores can be restarted, do that instead. Otherwise make sure that \
             they never run again, and repeat this command with --accept-loss.";
@@ -103,15 +105,23 @@ fn describe(cluster: &Cluster, loss: &Loss) -> String {
              to those keys are lost.",
             keys(span)
         ),
+        Loss::Rival { range, span, store } => format!(
+            "Store {store} has returned, and its replica of range {range} (keys from {}) is removed, with any writes \
+             that it has accepted since. To keep a copy, stop the store and copy its data directory first.",
+            keys(span)
+        ),
         Loss::Keys(span) => format!("ALL KEYS from {} are lost: no replica survives.", keys(span)),
     }
 }
 
-fn next_steps(retirement: &Retirement) -> String {
+fn next_steps(retirement: &Retirement, still_lost: &BTreeSet<StoreId>) -> String {
     retirement
         .undrained
         .iter()
         .for_each(|store| eprintln!("Store {store} was draining and has been returned to service."));
+    if still_lost.is_empty() {
+        return "\nThe cluster is serving again, with the stores that have returned. Take a backup now.".to_owned();
+    }
     if retirement.draining.is_empty() {
         return "\nThe cluster is serving again, and the lost stores have been removed. Take a backup now, and add new \
             stores."

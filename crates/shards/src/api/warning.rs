@@ -182,9 +182,7 @@ impl Warning {
                                                memory, and report this as a bug."
                 .to_owned(),
             Warning::RecoveryUnfinished { .. } => {
-                "Unless `kontiki ranges recover` is still running, repeat it with the \
-                                                   same arguments. If a lost store has returned, stop that store first."
-                    .to_owned()
+                "Unless `kontiki ranges recover` is still running, repeat it with the same arguments.".to_owned()
             }
             Warning::DiskFull { .. } => "Add a store, enlarge the disk, or delete data. Versions that transactions \
                                          have deleted or overwritten occupy space until `kontiki ranges gc` removes \

@@ -276,3 +276,31 @@ fn a_forced_range_skips_the_versions_that_clients_may_have_cached() {
     let fitted = Survey { replicas: vec![replica(2, ["", ""], 5 + VERSIONS_SKIPPED, 0, &[1], 6)], ..survey };
     assert_eq!(plan(&[fitted], &BTreeSet::new()).stages[1], []);
 }
+
+#[test]
+fn a_returned_store_loses_only_its_replicas_of_ranges_that_were_forced() {
+    let rivals = |own: Survivor, returned: Survivor| {
+        let forced = vec![(RangeId(2), Forced { version: 1, last: 5 })];
+        let other = replica(3, ["m", ""], 1, 0, &[1, 7, 8], 5);
+        let survivor = Survey { store: StoreId(1), replicas: vec![own, other.clone()], forced, ..Survey::default() };
+        let returned = Survey { store: StoreId(7), replicas: vec![returned, other], ..Survey::default() };
+        let mut surveys = [survivor, returned];
+        let rivals = take_rivals(&mut surveys, &BTreeSet::from([StoreId(7)]))?;
+        assert_eq!(surveys[1].replicas.len() + rivals.len(), 2);
+        Ok(rivals.into_iter().map(|(_, range)| range.0).collect::<Vec<_>>())
+    };
+    let range = |end, version, voters: &[u64]| replica(2, ["", end], version, 3, voters, 6);
+    let (alone, former, fitted) = (range("m", 1, &[1]), range("m", 1, &[1, 7, 8]), 2 + VERSIONS_SKIPPED);
+    assert_eq!(rivals(alone.clone(), former.clone()), Ok(vec![2]));
+    assert_eq!(rivals(range("m", fitted, &[1, 2]), former.clone()), Ok(vec![2]));
+    assert_eq!(rivals(former.clone(), former), Ok(vec![]), "the order was never carried out");
+    assert_eq!(rivals(range("m", fitted, &[1, 7]), range("m", fitted, &[1, 7])), Ok(vec![]), "it has joined since");
+    assert_eq!(rivals(alone.clone(), range("p", 2, &[1, 7, 8])), Err(StoreId(7)), "it has absorbed more keys");
+    assert_eq!(rivals(alone, replica(4, ["g", "m"], 2, 3, &[1, 7, 8], 6)), Err(StoreId(7)), "it was split off");
+    let placement = |voters: &[u64]| replica(RangeId::PLACEMENT.0, ["", ""], 1, 0, voters, 6);
+    assert_eq!(rivals(placement(&[1]), placement(&[1, 7, 8])), Err(StoreId(7)));
+    assert_eq!(rivals(placement(&[1, 2, 3]), placement(&[1, 7, 8])), Err(StoreId(7)), "it has grown since");
+    let created = replica(9, ["", "m"], 2 + VERSIONS_SKIPPED, 3, &[1], 1);
+    assert_eq!(rivals(created, replica(5, ["", "g"], 4, 6, &[7, 8, 9], 6)), Err(StoreId(7)), "it has split unseen");
+    assert_eq!(rivals(placement(&[1, 7, 8]), placement(&[1, 7, 8])), Ok(vec![]));
+}

@@ -45,9 +45,15 @@ pub(super) async fn change(core: &Core, id: u32, change: KeyspaceChange, issued:
 
 /// Called after [`refusal`] has found something. The keyspace may just have been recovered through another store.
 pub(super) async fn confirm_refusal(core: &Core, operation: &Operation) -> Result<(), Error> {
-    // Without placement, the last known state applies.
-    drop(core.refresh_table(core.now() + core.settings.election_timeout()).await);
-    refusal(core, operation).map_or(Ok(()), Err)
+    let refreshed = core.refresh_table(core.now() + core.settings.election_timeout()).await;
+    match (refusal(core, operation), refreshed) {
+        (None, _) => Ok(()),
+        (Some(refusal), Ok(_)) => Err(refusal),
+        // Clients give up after a refusal, but repeat a request after this error.
+        (Some(_), Err(problem)) => {
+            Err(Error::Unavailable(format!("cannot check whether the keyspace is still deleted: {problem}")))
+        }
+    }
 }
 
 /// The error for an operation that uses a deleted keyspace. Transactions that have written their locks can still end.

@@ -17,6 +17,8 @@ pub enum Kind {
     Incarnation = b'i',
     /// The incarnations of this store, and the marks that it has recorded for the other stores.
     StoreIncarnations = b'l',
+    /// The last comparison has found that a replica differs from another one.
+    Mismatch = b'm',
     /// This store was told to force placement, and has not completed that.
     Takeover = b'p',
     /// The bounds, members and layout of a replica.

@@ -28,7 +28,11 @@ impl Store {
         let ranges: Vec<_> = self.0.damaged.lock().keys().copied().collect();
         warnings.extend((!ranges.is_empty()).then(|| Warning::RowsDamaged { store: self.id(), ranges }));
         if self.0.counts.mismatches.load(Relaxed) > 0 {
-            let undecided = self.0.ranges().into_iter().filter(|it| it.state().mismatch == Some(Mismatch::Undecided));
+            let undecided = self.0.ranges().into_iter().filter(|replica| {
+                let state = replica.state();
+                let is_shared = state.record.as_ref().is_some_and(|record| !record.other_voters(self.id()).is_empty());
+                state.mismatch == Some(Mismatch::Undecided) && is_shared
+            });
             warnings.extend(undecided.map(|replica| Warning::ReplicasDiffer { store: self.id(), range: replica.id }));
         }
         warnings.extend(self.unfinished_recovery());

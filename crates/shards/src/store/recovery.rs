@@ -26,7 +26,7 @@ use crate::machine::Machine;
 use crate::machine::apply::Applying;
 use crate::machine::snapshot::{self, Staged};
 use crate::record::{FIRST_INCARNATION, Record};
-use crate::replica::Replica;
+use crate::replica::{Mismatch, Replica};
 use crate::rescue::Forced;
 use crate::shared::StoreContext;
 use crate::storage::meta::{self, Kind};
@@ -97,6 +97,13 @@ pub fn recover(
         if let Some(replica) = shared.replica(range) {
             replica.state().forced = Some(forced);
         }
+    }
+    // Read last, because a snapshot that was installed above has removed its replica's row.
+    let mismatches = rows(&shared.storage.view(), Kind::Mismatch)?;
+    for replica in mismatches.into_keys().filter_map(|range| shared.replica(RangeId(range))) {
+        // The voters may have changed, so only a new comparison can outvote it.
+        replica.state().mismatch = Some(Mismatch::Undecided);
+        shared.counts.mismatches.fetch_add(1, Relaxed);
     }
     Ok(())
 }

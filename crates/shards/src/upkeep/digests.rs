@@ -16,6 +16,7 @@ use crate::question::{Answer, Question};
 use crate::replica::{Mismatch, Replica};
 use crate::serve::core::Core;
 use crate::storage::RangeRows;
+use crate::storage::meta::Kind;
 
 /// A store begins a comparison after at least and at most so many reports.
 const PAUSE_REPORTS: (u32, u32) = (2, 60);
@@ -74,7 +75,7 @@ async fn compare_one(core: &Core, replica: &Replica) -> Option<()> {
     };
     let mismatch = judge(&digests, digest, voters.len())?;
     core.counts.comparisons.fetch_add(1, Relaxed);
-    replica.state().mismatch = mismatch;
+    let has_changed = record(core, replica, mismatch);
     if let Some(mismatch) = mismatch {
         core.counts.mismatches.fetch_add(1, Relaxed);
         tracing::error!(
@@ -86,7 +87,21 @@ async fn compare_one(core: &Core, replica: &Replica) -> Option<()> {
         );
         core.found_corruption.notify_one();
     }
+    if has_changed {
+        core.save_now().await.ok()?; // otherwise the next checkpoint has it
+    }
     Some(())
+}
+
+/// Keeps the result with the replica, because the next comparison after a restart may be hours away. Returns whether it changed.
+fn record(core: &Core, replica: &Replica, mismatch: Option<Mismatch>) -> bool {
+    let mut state = replica.state();
+    let mismatch = mismatch.filter(|_| state.record.is_some());
+    let has_changed = std::mem::replace(&mut state.mismatch, mismatch).is_some() != mismatch.is_some();
+    if has_changed {
+        core.storage.writer().set(Kind::Mismatch.of(replica.id), mismatch.map(|_| Bytes::new()));
+    }
+    has_changed
 }
 
 fn has_majority(digests: &[(StoreId, u64)], digest: u64, voters: usize) -> bool {

@@ -96,6 +96,38 @@ async fn the_scrub_finds_damage_and_only_its_range_is_fetched() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restart_does_not_forget_that_two_replicas_differ() {
+    let mut cluster = filled(2).await;
+    let (first, second) = (value(KEYS).slice(..64), value(KEYS + 1).slice(..64));
+    cluster.raw.put(Bytes::from("a"), first.clone()).await.unwrap();
+    cluster.raw.put(Bytes::from("b"), second.clone()).await.unwrap();
+    let comparisons = cluster.stores.store(StoreId(2)).disk().comparisons;
+    until("both have the keys", async || cluster.stores.store(StoreId(2)).disk().comparisons > comparisons + 2).await;
+    cluster.stores.stop(StoreId(2)).await;
+    for (path, mut bytes) in tables(&cluster, StoreId(2)) {
+        let find = |value: &Bytes| bytes.windows(32).position(|it| it == &value[8..40]);
+        let Some((wrong, later)) = find(&first).zip(find(&second)) else { continue };
+        // One wrong bit, and four bytes that keep the checksum of the block.
+        let difference = [&[1][..], &vec![0; later - wrong - 1]].concat();
+        let repair = (!crc32c::crc32c_append(!0, &difference)).to_le_bytes();
+        bytes[wrong] ^= 1;
+        bytes[later..].iter_mut().zip(repair).for_each(|(byte, mask)| *byte ^= mask);
+        std::fs::write(path, bytes).unwrap();
+    }
+    cluster.stores.restart(StoreId(2)).await.unwrap();
+    let differs = |cluster: &Cluster| {
+        cluster.stores.store(StoreId(2)).warnings().iter().any(|it| matches!(it, Warning::ReplicasDiffer { .. }))
+    };
+    until("the difference is noticed", async || differs(&cluster)).await;
+
+    // Without the other store, there is no new comparison.
+    cluster.stores.stop(StoreId(1)).await;
+    cluster.stores.stop(StoreId(2)).await;
+    cluster.stores.restart(StoreId(2)).await.unwrap();
+    assert!(differs(&cluster));
+}
+
 /// Three stores that have all lost the block with key 29.
 async fn damaged_everywhere() -> Cluster {
     let cluster = filled(3).await;

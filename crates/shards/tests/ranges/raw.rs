@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use kontiki_shards::{
-    Checksum, Column, Error, Operation, REQUEST_BYTES_MAX, RangeId, Raw, RawPut, Request, Response, Row, Settings,
-    Space, Span, Steer, StoreId, Target,
+    Checksum, Column, Error, KeyspaceChange, Operation, REQUEST_BYTES_MAX, RangeId, Raw, RawPut, Request, Response,
+    Row, Settings, Space, Span, Steer, StoreId, Target,
 };
 use kontiki_txn::{Mutation, Prewrite, Read, Write};
 
@@ -51,6 +51,26 @@ async fn a_client_with_old_knowledge_is_told_where_to_go() {
     }
     cluster.raw.put(key(1), "fresh").await.unwrap();
     assert_eq!(cluster.raw.clone().with_any_replica(true).get(key(1)).await, Ok(Some("fresh".into())));
+}
+
+#[tokio::test]
+async fn only_a_store_that_reaches_placement_says_that_a_keyspace_is_deleted() {
+    let mut cluster = Cluster::start(3, settings()).await;
+    let created = cluster.administer(Steer::CreateKeyspace("shop".to_owned())).await;
+    let Ok(Response::Number(id)) = created else { panic!("{created:?}") };
+    let id = u32::try_from(id).unwrap();
+    let grace = std::time::Duration::from_secs(3_600);
+    until("it is deleted", async || cluster.client.change_keyspace(id, KeyspaceChange::Delete(grace)).await.is_ok())
+        .await;
+    let key = Bytes::from([b"r", &id.to_be_bytes()[1..], b"key"].concat());
+    let request = Request::Range(Target::default(), Operation::Raw(Space::Encoded, Raw::Get(vec![key])));
+    let get = async |cluster: &Cluster| cluster.stores.store(StoreId(1)).call(request.clone()).await;
+    until("it is refused", async || matches!(get(&cluster).await, Err(Error::Invalid(_)))).await;
+
+    cluster.stores.stop(StoreId(2)).await;
+    cluster.stores.stop(StoreId(3)).await;
+    let is_unsure = |error| matches!(error, Error::Unavailable(text) if text.contains("still deleted"));
+    until("it may have been undeleted", async || get(&cluster).await.is_err_and(is_unsure)).await;
 }
 
 #[tokio::test]

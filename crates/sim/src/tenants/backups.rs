@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_backups::destination::Destination;
+use kontiki_backups::heads::Ownership;
 use kontiki_backups::scheduler::Schedule;
+use kontiki_etcd_recovery::BackupError;
 use kontiki_etcd_recovery::names::{Branch, RepositoryName};
 use kontiki_etcd_recovery::plan::Target;
 use kontiki_etcd_recovery::repository::{Backup, Repository, SNAPSHOT};
@@ -23,6 +25,7 @@ use crate::subject::Birth;
 /// What the backups of tenants know of the member that they run in.
 struct SimulatedMember {
     id: NodeId,
+    lineage: u64,
     process: kontiki_backups::Host,
     schedule: Schedule,
     host: Arc<Host>,
@@ -34,7 +37,23 @@ impl Member for SimulatedMember {
     }
 
     fn cluster(&self) -> Option<(u64, u64)> {
-        Some((1, 1))
+        Some((1, self.lineage))
+    }
+
+    fn default_branch(&self) -> Option<u32> {
+        None
+    }
+
+    fn has_default_timelines(&self) -> bool {
+        false
+    }
+
+    fn default_ownership(&self, _: &Repository) -> Result<Ownership, BackupError> {
+        Ok(Ownership::Unrecorded)
+    }
+
+    fn take_default(&self, _: &Repository) -> Result<Ownership, BackupError> {
+        Ok(Ownership::Unrecorded)
     }
 
     fn process(&self) -> &kontiki_backups::Host {
@@ -69,13 +88,13 @@ impl Member for SimulatedMember {
 }
 
 /// The task that starts the backups of a process.
-pub fn task(backups: &Backups, birth: &Birth, host: &Arc<Host>) -> Task {
+pub fn task(backups: &Backups, lineage: u64, birth: &Birth, host: &Arc<Host>) -> Task {
     let process = host_of(birth);
     let schedule = backups.schedule(&birth.spawner, &process);
     let threads = Arc::clone(&process.threads);
-    let member = SimulatedMember { id: birth.member, process, schedule, host: Arc::clone(host) };
+    let member = SimulatedMember { id: birth.member, lineage, process, schedule, host: Arc::clone(host) };
     Box::pin(async move {
-        for (name, work) in tenants::threads(Arc::new(member)) {
+        for (name, work) in tenants::threads(Arc::new(member), Arc::default()) {
             drop(threads.spawn(name, work)); // this fails only if the process has already ended
         }
     })
@@ -134,15 +153,15 @@ pub fn have_caught_up(world: &World) -> Result<(), String> {
                 return Err(format!("{:x} has revision {revision}, and its last backup {saved:?}", tenant.id));
             }
         }
-        have_current_settings(&destination, host)?;
+        have_current_settings(&destination, world.lineage(), host)?;
     }
     Ok(())
 }
 
 /// A restore of all tenants would bring back exactly those that are served, as they are.
-fn have_current_settings(destination: &Arc<dyn Destination>, host: &Host) -> Result<(), String> {
+fn have_current_settings(destination: &Arc<dyn Destination>, lineage: u64, host: &Host) -> Result<(), String> {
     let number = host.backup_tokens(Host::SETTINGS_ID).branch;
-    let directory = RepositoryName { cluster: 1, branch: Some(Branch { lineage: 1, number }) }.to_string();
+    let directory = RepositoryName { cluster: 1, branch: Some(Branch { lineage, number }) }.to_string();
     let cluster = SavedCluster::choose(destination, Some(&directory), None, None).map_err(|error| error.to_string())?;
     let served: Vec<Arc<Record>> = host.records().into_iter().filter(|it| it.state == State::Serving).collect();
     if !cluster.settings.served().map(|saved| saved.id).eq(served.iter().map(|tenant| tenant.id)) {

@@ -73,6 +73,7 @@ pub fn visit(world: &SharedWorld, spawner: &Spawner, member: NodeId, seed: u64, 
         return;
     };
     resident.working += 1;
+    let scope = resident.scope;
     let host = Arc::clone(&resident.host);
     let random = Random::new(seed);
     let mut visit =
@@ -83,15 +84,16 @@ pub fn visit(world: &SharedWorld, spawner: &Spawner, member: NodeId, seed: u64, 
             Errand::Read { name, mark } => visit.probe(&name, mark).await,
             Errand::WriteThenRead { name, reader, mark } => visit.write_then_probe(name, reader, mark).await,
         };
-        if let Some(resident) = visit.world.lock().residents.get_mut(&member) {
+        // The member may have started again, and its new process counts from zero.
+        if let Some(resident) = visit.world.lock().residents.get_mut(&member).filter(|it| it.scope == scope) {
             resident.working -= 1;
         }
     };
-    spawner.spawn_in(resident.scope, Box::pin(task));
+    spawner.spawn_in(scope, Box::pin(task));
 }
 
 /// What begins every value of a tenant.
-fn owner_mark(tenant: u64) -> String {
+pub fn owner_mark(tenant: u64) -> String {
     format!("{MARK}{tenant:016x} ")
 }
 
@@ -103,7 +105,7 @@ pub fn written_value(request: Request) -> Option<String> {
     }
 }
 
-fn range() -> KeyRange {
+pub fn range() -> KeyRange {
     KeyRange { key: KEY.into(), ..KeyRange::default() }
 }
 
@@ -246,7 +248,12 @@ impl Visit {
             .ok()?;
         let value = found.kvs.first().map(|row| String::from_utf8_lossy(&row.value).into_owned());
         let mut world = self.world.lock();
-        if let Some(written) =
+        let elsewhere = world.elsewhere.as_ref().zip(value.as_ref());
+        if let Some((_, value)) = elsewhere.filter(|(elsewhere, value)| elsewhere.values.contains(*value)) {
+            if fetched.claims_history && header.cluster_id == former.id && value.starts_with(&owner_mark(former.id)) {
+                world.restored_wrongly = Some(format!("{:x} is restored with {value:?} of another history", former.id));
+            }
+        } else if let Some(written) =
             world.written.get(&(header.cluster_id, header.revision)).filter(|written| Some(*written) != value.as_ref())
             && !value.as_ref().is_some_and(|value| world.values_before_force.contains(value))
         {

@@ -75,6 +75,7 @@ pub fn force(cluster: &mut Cluster<Tenants>) -> Result<bool, Violation> {
 fn forget_history(cluster: &Cluster<Tenants>, member: NodeId) {
     let mut world = cluster.subject().world();
     world.forced = Some(member);
+    world.recoveries += 1;
     let removed = world.roster.borrow().removed.clone();
     world.former_members = removed;
     let history = std::mem::take(&mut world.history);

@@ -6,11 +6,13 @@
 //! In the profile `tenant-recovery`, the members also run the production code for backups, and the administrator replaces
 //! tenants by restores, and changes their quotas and admissions. In some runs, the cluster is forced after a lost quorum, from one
 //! survivor or from several.
-//! A copy of the cluster occasionally writes to the same backup destination.
+//! Clones, lost members that return, and a cluster on rolled-back disks write to the same backup destination ([`copies`]).
 //! Restores replay the tenants' change logs, and bring back deleted tenants with their saved settings.
 
 mod backups;
+mod branches;
 mod clients;
+mod copies;
 mod forced;
 mod restores;
 mod stale;
@@ -95,10 +97,16 @@ fn phases(cluster: &mut Cluster<Tenants>) -> Result<bool, Violation> {
     let mut corrupted = Duration::ZERO;
     let has_backups = cluster.subject().world().backups.is_some();
     let mut forces_at = (has_backups && dice.percent(40)).then(|| plan.duration / 100 * dice.between(20, 90) as u32);
+    let mut copies = copies::Copies::new(&plan, has_backups);
     while cluster.now() < plan.duration {
-        if forces_at.is_some_and(|at| cluster.now() >= at) && forced::force(cluster)? {
-            forces_at = None;
+        if forces_at.is_some_and(|at| cluster.now() >= at) {
+            let before = copies::Image::take(cluster);
+            if forced::force(cluster)? {
+                forces_at = None;
+                copies.keep_lost_members(cluster, before);
+            }
         }
+        copies.act(cluster, step)?;
         if corrupts_every.is_some_and(|pause| cluster.now() >= corrupted + pause) {
             corrupted = cluster.now();
             cluster.act(&Action::Rot(Target::Member(victim.0), RotPlace::State))?;
@@ -137,7 +145,13 @@ fn phases(cluster: &mut Cluster<Tenants>) -> Result<bool, Violation> {
     wait(cluster, is_at_rest)?;
     check_files(cluster)?;
     let checked = cluster.subject().world().check();
-    checked.map_err(|(property, what)| Violation { property, at: cluster.now(), what })
+    let is_ordered = checked.map_err(|(property, what)| Violation { property, at: cluster.now(), what })?;
+    copies.roll_back(cluster, step, |copy| {
+        copy.subject_mut().finish_work();
+        wait(copy, |world| (world.working() == 0).then_some(()).ok_or("requests do not end".to_owned()))?;
+        wait(copy, backups::have_caught_up)
+    })?;
+    Ok(is_ordered)
 }
 
 fn has_trouble(host: &Host) -> bool {

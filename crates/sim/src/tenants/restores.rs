@@ -7,14 +7,16 @@ use std::sync::Arc;
 use kontiki_backups::destination::Destination;
 use kontiki_etcd_recovery::names::{BackupName, RepositoryName};
 use kontiki_etcd_recovery::plan::Target;
-use kontiki_etcd_recovery::tenants::restore::{Request, TenantPlan, replay};
-use kontiki_etcd_recovery::tenants::{Owner, TenantBackups};
-use kontiki_kv::Reader;
+use kontiki_etcd_recovery::tenants::TenantBackups;
+use kontiki_etcd_recovery::tenants::restore::{Request, RestorePoint, TenantPlan, replay};
+use kontiki_history::{History, Place};
+use kontiki_kv::{RangeRequest, Reader};
 use kontiki_store::tenants::{Host, Record, RestoredSettings, lineage, replay_snapshot};
 use kontiki_store::{SnapshotFile, SnapshotHeader};
 use kontiki_world::{Disk, Random, SimDisk};
 
 use super::backups::owner;
+use super::clients::range;
 use super::world::{SharedWorld, World};
 use crate::backups::run_command;
 use crate::etcd::recovery::download;
@@ -26,6 +28,8 @@ const SCRATCH: &str = "/scratch";
 pub struct Fetched {
     pub snapshot: SnapshotFile,
     pub settings: Option<RestoredSettings>,
+    /// The value of the clients' key.
+    pub value: Option<String>,
     directory: RepositoryName,
     base: BackupName,
     target: Option<Target>,
@@ -34,6 +38,8 @@ pub struct Fetched {
     has_auth: bool,
     /// False if the command warns that changes of users and roles may be missing.
     claims_roles: bool,
+    /// False if it warns that the files may be from another history.
+    pub claims_history: bool,
 }
 
 /// Restores a random point of the backups under a name. `tenant` has that name now.
@@ -41,7 +47,7 @@ pub async fn fetch(
     world: &SharedWorld,
     spawner: &Spawner,
     seed: u64,
-    member: &Host,
+    member: &Arc<Host>,
     name: &str,
     tenant: Option<&Record>,
 ) -> Option<Fetched> {
@@ -58,6 +64,7 @@ pub async fn fetch(
     let owner = tenant.map(|tenant| owner(member, tenant));
     let revision = tenant.map_or(1, |tenant| member.replica(tenant.id).revision);
     let name = name.to_owned();
+    let own_cluster = Some(world.lock().lineage());
     let (_, fetched) = run_command(spawner, seed, move |host| {
         let mut random = Random::new(seed);
         let now = host.time_of_day_ms();
@@ -67,23 +74,40 @@ pub async fn fetch(
             3 => Some(Target::Time(now.saturating_sub(random.below(10_000)))),
             _ => Some(Target::Revision((revision - random.below(6).cast_signed()).max(1))),
         };
-        read(&destination, listed, &name, owner.as_ref(), target, now)
+        let request =
+            Request { name: &name, owner: owner.as_ref(), own_cluster, backup: None, cluster: None, target, now };
+        read(&destination, listed, &request)
     });
-    let fetched = fetched.await.ok()??;
+    let (mut fetched, places) = fetched.await.ok()??;
+    if let Some(tenant) = tenant.filter(|_| !places.is_empty()) {
+        match history_of(member, tenant).await {
+            Some(history) if !history.descends_from(&places) => return None,
+            history => fetched.claims_history = history.is_some(),
+        }
+    }
     check(&mut world.lock(), &fetched, tenant);
     Some(fetched)
 }
 
+async fn history_of(member: &Arc<Host>, tenant: &Record) -> Option<History> {
+    let open = member.enter(member.record(tenant.id)?).await.ok()?;
+    open.store().read_barrier().await.ok()?;
+    Some(open.store().timelines())
+}
+
+/// Also returns the places from which the tenant must descend.
 fn read(
     destination: &Arc<dyn Destination>,
     listed: TenantBackups,
-    name: &str,
-    owner: Option<&Owner>,
-    target: Option<Target>,
-    now: u64,
-) -> Option<Fetched> {
-    let request = Request { name, owner, own_cluster: Some(1), backup: None, cluster: None, target, now };
-    let TenantPlan { point, settings, .. } = TenantPlan::new(destination, listed, &request).ok()?;
+    request: &Request<'_>,
+) -> Option<(Fetched, Vec<Place>)> {
+    let plan = TenantPlan::new(destination, listed, request).ok()?;
+    let places = plan.places_to_confirm(request).ok()?;
+    Some((read_point(&plan.point, plan.settings, request.now)?, places))
+}
+
+/// Downloads a backup and replays its changes. `None` if a file is missing or corrupt.
+pub fn read_point(point: &RestorePoint, settings: Option<RestoredSettings>, now: u64) -> Option<Fetched> {
     let changes = point.changes();
     let mut snapshot = download(&point.repository, &point.chain.base).ok()?;
     let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(now));
@@ -94,19 +118,35 @@ fn read(
         while let Some(blob) = stream.next_blob().expect("the disk has no faults") {
             bytes.extend_from_slice(&blob.bytes);
         }
-        snapshot = SnapshotFile::in_memory(bytes.into(), Path::new(name)).expect("a replay yields an intact snapshot");
+        snapshot =
+            SnapshotFile::in_memory(bytes.into(), Path::new(SCRATCH)).expect("a replay yields an intact snapshot");
         claims_roles = changes.has_exact_accounts();
     }
     let mut roles = BTreeSet::new();
     let mut has_auth = false;
-    let mut list_roles = |state: &Reader| {
+    let mut value = None;
+    let mut inspect = |state: &Reader| {
+        let (found, _) = state.range(&RangeRequest { range: range(), ..RangeRequest::default() }).expect("no faults");
+        value = found.kvs.first().map(|row| String::from_utf8_lossy(&row.value).into_owned());
         has_auth = state.auth_status().0;
         roles.extend(state.accounts().roles.into_iter().map(|(name, _)| name));
         Ok(None)
     };
-    replay_snapshot(&snapshot, &mut list_roles, &disk, Path::new(SCRATCH)).expect("the snapshot is intact");
+    replay_snapshot(&snapshot, &mut inspect, &disk, Path::new(SCRATCH)).expect("the snapshot is intact");
     let directory = point.repository.name;
-    Some(Fetched { snapshot, settings, directory, base: point.chain.base.name, target, roles, has_auth, claims_roles })
+    let base = point.chain.base.name;
+    Some(Fetched {
+        snapshot,
+        settings,
+        value,
+        directory,
+        base,
+        target: point.target,
+        roles,
+        has_auth,
+        claims_roles,
+        claims_history: true,
+    })
 }
 
 fn check(world: &mut World, fetched: &Fetched, tenant: Option<&Record>) {
@@ -120,6 +160,16 @@ fn check(world: &mut World, fetched: &Fetched, tenant: Option<&Record>) {
     }
     if revision > base.revision && target != Some(Target::Latest) {
         world.marks.lock().reach("tenant restores: point in time");
+    }
+    if let Some(elsewhere) = &world.elsewhere {
+        // Only a tenant that is served can say which history is its own.
+        if tenant.is_none_or(|tenant| tenant.id != id) || !fetched.claims_history {
+            return;
+        }
+        if let Some(role) = fetched.roles.iter().find(|role| elsewhere.roles.contains(&(id, (*role).clone()))) {
+            world.restored_wrongly =
+                Some(format!("{id:x} is restored from {directory} with {role} of another history"));
+        }
     }
     // After a forced recovery, the files may be those of the history that was lost.
     if !fetched.claims_roles || world.forced.is_some() {

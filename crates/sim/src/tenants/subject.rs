@@ -37,7 +37,7 @@ pub struct Tenants {
     pub victim: NodeId,
     idle: Duration,
     memory_bytes: u64,
-    levels: LevelRecords,
+    pub levels: LevelRecords,
     world: SharedWorld,
 }
 
@@ -108,6 +108,10 @@ impl Subject for Tenants {
         if self.world().forced == Some(birth.member) {
             self.continue_alone(&mut birth)?;
         }
+        if self.world().is_copy {
+            let original = self.world().roster.borrow().configuration.attributes(birth.member).incarnation;
+            birth.incarnation = original.unwrap_or(birth.incarnation);
+        }
         let (member, spawner, scope) = (birth.member, birth.spawner.clone(), birth.scope);
         let roster = self.world().roster.clone();
         roster.send_modify(|roster| {
@@ -154,7 +158,8 @@ impl Subject for Tenants {
         // In a real process, the engine of the default tenant does this.
         parts.engine.use_levels(&levels);
         let settings = self.world().backups.clone();
-        parts.tasks.extend(settings.map(|settings| backups::task(&settings, &birth, &parts.host)));
+        let lineage = self.world().lineage();
+        parts.tasks.extend(settings.map(|settings| backups::task(&settings, lineage, &birth, &parts.host)));
         let waits_for_space = Some(Box::new(parts.hold()) as Box<dyn Fn(bool) + Send>);
         let former =
             self.world().residents.insert(member, Resident { host: parts.host, scope, working: 0, _lock: lock });

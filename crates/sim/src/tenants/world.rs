@@ -28,6 +28,14 @@ pub struct Deletion {
     pub acknowledged: u64,
 }
 
+/// What clients have tried to write in other histories.
+#[derive(Clone, Default)]
+pub struct Elsewhere {
+    pub values: BTreeSet<String>,
+    /// Each with the ID of its tenant.
+    pub roles: BTreeSet<(u64, String)>,
+}
+
 /// A running process.
 pub struct Resident {
     pub host: Arc<Host>,
@@ -72,6 +80,12 @@ pub struct World {
     pub backups: Option<Backups>,
     /// The backups that a copy of the cluster has added.
     pub backups_of_copy: BTreeSet<(RepositoryName, BackupName)>,
+    /// The number of forced recoveries in this cluster's past.
+    pub recoveries: u64,
+    /// True in a cluster that runs on copied disks. Its members have the incarnations in its roster.
+    pub is_copy: bool,
+    /// What other clusters with the same past have done since they parted from this one. `None` while there are none.
+    pub elsewhere: Option<Elsewhere>,
     /// The values of acknowledged writes, by their tenant and their revision.
     pub written: BTreeMap<(u64, i64), String>,
     /// The roles whose creation was acknowledged, by their tenant and their name, with the tenant's revision then.
@@ -110,6 +124,10 @@ impl SharedWorld {
 impl World {
     pub fn hosts(&self) -> impl Iterator<Item = (NodeId, &Arc<Host>)> {
         self.residents.iter().filter(|(id, _)| !self.is_removed(**id)).map(|(id, resident)| (*id, &resident.host))
+    }
+
+    pub fn lineage(&self) -> u64 {
+        1 + self.recoveries
     }
 
     pub fn working(&self) -> usize {

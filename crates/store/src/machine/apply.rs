@@ -100,8 +100,17 @@ impl StoreMachine {
 
     /// Everything that follows the change of the state.
     fn conclude(&mut self, batch: Batch) -> Result<(), MachineError> {
-        let Batch { mut executed, mut for_standby, configuration, failed, founders, fence, fenced_out, digests } =
-            batch;
+        let Batch {
+            mut executed,
+            mut for_standby,
+            configuration,
+            failed,
+            founders,
+            fence,
+            fenced_out,
+            digests,
+            retained,
+        } = batch;
         if fence > self.fence {
             self.fence = fence;
             self.publish_fence();
@@ -126,6 +135,7 @@ impl StoreMachine {
             published = *position;
         }
         self.publish(&mut executed[published..]);
+        drop(retained);
         self.answer_followers(for_standby);
         self.answer(executed);
         if !fenced_out.is_empty() {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use kontiki_engine::{Committed, MachineError};
+use kontiki_kv::standby::Action;
 use kontiki_kv::{Command, Kv, KvError, MemberCommand, Outcome};
 use kontiki_raft::{Configuration, NodeId};
 use kontiki_world::{Clock, RealClock};
@@ -12,6 +13,7 @@ use super::{failure, kv_failure};
 use crate::digests::CorruptionCheck;
 use crate::entry::{Proposal, StandbyProposal};
 use crate::link::Link;
+use crate::watch::Retained;
 use crate::{bootstrap, fence, timelines};
 
 /// A command that was applied.
@@ -44,6 +46,8 @@ pub(super) struct Batch {
     pub fenced_out: Vec<u64>,
     /// The indexes and digests at which the members compare their states.
     pub digests: Vec<(u64, u64)>,
+    /// The history before a compaction among the entries. It must live until their events are published.
+    pub retained: Option<Arc<Retained>>,
 }
 
 /// What the execution of entries needs besides the state.
@@ -123,6 +127,9 @@ impl Executor<'_> {
                 done.fenced_out.extend(awaited.then_some(token));
                 continue;
             }
+            if let (Command::Compact { .. }, Some(link)) = (&command, self.link) {
+                done.retained = link.hub.before_compaction(|| batch.frozen_history());
+            }
             let outcome = match batch.apply_as(index.0, term.0, &proposer, &command, awaited) {
                 Ok(outcome) => outcome,
                 Err(error) => {
@@ -158,6 +165,9 @@ impl Executor<'_> {
             batch.skip(index, term);
             done.fenced_out.extend(token);
             return Ok(());
+        }
+        if let (Action::Compact { .. }, Some(link)) = (&command.action, self.link) {
+            done.retained = link.hub.before_compaction(|| batch.frozen_history());
         }
         let outcome = batch.apply_standby((index, term), &header.proposer, &header.command, command)?;
         done.for_standby.push(ExecutedForStandby { position: done.executed.len(), token, outcome });

@@ -1,6 +1,6 @@
 //! What follows the commands of a standby: events for the watches, the leases' clock, and the response to the follower.
 
-use kontiki_kv::standby::{Phase, Response, StandbyOutcome};
+use kontiki_kv::standby::{Phase, Response, StandbyOutcome, Takeover};
 
 use super::StoreMachine;
 use crate::status::Counters;
@@ -37,7 +37,12 @@ impl StoreMachine {
             match record.map(|record| record.phase) {
                 // A copy has no events. Watches read them from the history, or find that it has been compacted.
                 // A forced promotion compacts it, so that no watch goes on from a revision that has been lost.
-                Some(Phase::Copying { .. } | Phase::Promoted { forced: true, .. }) => hub.jump(outcome.revision),
+                Some(
+                    Phase::Copying { .. }
+                    | Phase::Promoted {
+                        takeover: Takeover::Forced | Takeover::Contested | Takeover::Independent, ..
+                    },
+                ) => hub.jump(outcome.revision),
                 _ => hub.publish(outcome.revision, Vec::new()),
             }
             self.published = outcome.revision;

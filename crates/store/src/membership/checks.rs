@@ -74,6 +74,16 @@ pub(crate) fn healthy_without_one(members: &[Member], is_healthy: impl Fn(u64) -
     if healthy.saturating_sub(1) > size.saturating_sub(1) / 2 { Ok(()) } else { Err(StoreError::Unhealthy) }
 }
 
+/// Fails unless the voters that are up form a quorum of all voters but this one.
+pub(crate) fn quorum_without(members: &[Member], id: u64, is_up: impl Fn(u64) -> bool) -> Result<(), StoreError> {
+    let others = || voters(members).filter(|member| member.id != id);
+    if others().filter(|member| is_up(member.id)).count() > others().count() / 2 {
+        Ok(())
+    } else {
+        Err(StoreError::Unhealthy)
+    }
+}
+
 /// True if the healthy voters are a quorum with this one, but not without it. With fewer than three voters that is
 /// always so, and waiting would not help; then this is false.
 pub(crate) fn completes_quorum(members: &[Member], id: u64, is_healthy: impl Fn(u64) -> bool) -> bool {
@@ -108,6 +118,13 @@ mod tests {
             assert_eq!(check(bad), Err(StoreError::BadPeerUrls), "{bad}");
         }
         assert_eq!(urls(&[]), Err(StoreError::BadPeerUrls));
+    }
+
+    #[test]
+    fn a_member_that_is_out_of_reach_is_removed_only_if_the_others_keep_a_quorum() {
+        assert_eq!(quorum_without(&members(5, 0), 4, |id| id < 3), Ok(()));
+        assert_eq!(quorum_without(&members(5, 0), 4, |id| id < 2), Err(StoreError::Unhealthy));
+        assert_eq!(quorum_without(&members(1, 1), 1, |id| id == 0), Ok(()));
     }
 
     #[test]

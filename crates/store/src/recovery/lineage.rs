@@ -39,7 +39,12 @@ pub(super) fn check(survivors: &[Survivor], identities: &[Identity]) -> Result<(
                 expected,
             });
         }
-        if survivors.len() > 1 && FORKS.iter().any(|name| survivor.member.paths.member.join(name).exists()) {
+        // The file is emptied when the forks have been resolved.
+        let has_forks = |name: &&str| match survivor.member.paths.member.join(name).metadata() {
+            Ok(file) => file.len() > 0,
+            Err(error) => error.kind() != std::io::ErrorKind::NotFound,
+        };
+        if survivors.len() > 1 && FORKS.iter().any(has_forks) {
             return Err(RecoveryError::Diverged(dir));
         }
         pending.push((dir, incarnations(survivor, identity)?));

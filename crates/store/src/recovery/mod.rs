@@ -14,6 +14,7 @@
 //! | `merge` | chooses the log entries that follow a checkpoint |
 //! | `output` | writes the new state files and logs |
 //! | `extract` | makes a snapshot of a single tenant with the same parts |
+//! | `whole_cluster` | restores a member with its tenants from backups, with the same parts |
 //!
 //! This module is internal to the program `kontiki`: its items can change in any version.
 
@@ -26,6 +27,7 @@ mod output;
 mod report;
 mod sources;
 mod tenants;
+mod whole_cluster;
 
 pub use error::RecoveryError;
 pub use extract::extract_tenant;
@@ -34,3 +36,4 @@ pub use output::Output;
 pub use report::{Group, GroupReport, Outcome, Report};
 pub use sources::Survivor;
 pub use tenants::recover_tenants;
+pub use whole_cluster::{ChangeSource, NewTenant, NewTenants, TenantSource, restore_with_tenants};

@@ -164,9 +164,9 @@ impl LogWriter {
         Ok(())
     }
 
-    /// Adds a group whose log begins after a state that does not exist. The member treats it as corrupt. Without this
-    /// record, it could create the tenant again without any keys, and clients would take that for their data.
-    pub fn add_lost(&mut self, group: GroupId, state: LogPosition) {
+    /// Adds a group whose log begins after a state. If that state does not exist, the member treats it as corrupt. Without
+    /// this record, it could create the tenant again without any keys, and clients would take that for their data.
+    pub fn add_without_entries(&mut self, group: GroupId, state: LogPosition) {
         let hard_state = Some(HardState { term: state.term, voted_for: None });
         self.log.reset(group, state);
         self.log.save(Write { group, ticket: Ticket(1), hard_state, entries: Vec::new() });

@@ -90,7 +90,7 @@ impl Recovery<'_> {
             log.add_forced(group, &self.merges[&group], entries, Vec::new())?;
         }
         for group in &self.lost {
-            log.add_lost(*group, FIRST_STATE);
+            log.add_without_entries(*group, FIRST_STATE);
         }
         log.finish()?;
         self.output.mark(&self.output.member_dir.join(STARTED))

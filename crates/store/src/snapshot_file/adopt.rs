@@ -9,6 +9,7 @@ use kontiki_world::entropy;
 
 use super::error::SnapshotError;
 use super::restore::{Contents, Volume, write_member};
+use crate::bootstrap::encode_checkpoint;
 use crate::data_dir::{FirstMember, Identity, Paths, keep_etcd_out};
 
 /// Who a member is, and who the others are.
@@ -57,7 +58,8 @@ pub fn adopt(
         logged_urls: Vec::new(),
     };
     let paths = Paths::at(dir.to_owned(), wal_dir.map(Path::to_owned));
-    write_member(Contents::State(Box::new(state)), &mut identity, &configuration, 0, &Volume::real(&paths), progress)?;
+    let metadata = encode_checkpoint(&configuration, None);
+    write_member(Contents::State(Box::new(state)), &mut identity, metadata, 0, &Volume::real(&paths), progress)?;
     if wal_dir.is_none() {
         keep_etcd_out(&paths); // a directory that is shared with etcd's log gets this file at the first start
     }

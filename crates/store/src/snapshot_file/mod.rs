@@ -27,7 +27,7 @@ pub use offline::offline_snapshot;
 pub(crate) use replay::save;
 pub use replay::{RecordedChange, RecordedRevision};
 pub use replayed::replay_snapshot;
-pub(crate) use restore::unpack;
+pub(crate) use restore::{OtherTenants, create as restore_with, mix, unpack};
 pub use restore::{RestoreOptions, Restored, restore, restore_and_replay, restore_in_place, restore_state};
 pub use revisions::{RecordedRevisions, restore_with_changes};
 pub(crate) use stream::Hold;

@@ -8,11 +8,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use bytes::BytesMut;
-use kontiki_engine::encode_configuration;
+use bytes::Bytes;
 use kontiki_kv::{Founded, Kv, KvError, Reader, Refounding, SnapshotSink, SnapshotSource, refound};
 use kontiki_log::{Log, Options as LogOptions, Write};
-use kontiki_raft::{Configuration, HardState, Incarnation, Index, LogPosition, Term, Ticket};
+use kontiki_raft::{HardState, Incarnation, Index, LogPosition, Term, Ticket};
 use kontiki_world::{DirectoryLock, Disk, Entropy, OpenMode, RealDisk, RealEntropy, entropy};
 use sha2::{Digest, Sha256};
 
@@ -20,6 +19,7 @@ use super::error::SnapshotError;
 use super::file::SnapshotFile;
 use super::replay::{RecordedRevisions, ReplayError, replay};
 use super::target::Target;
+use crate::bootstrap::encode_checkpoint;
 use crate::data_dir::{Identity, LineageFile, Paths, StateDir, UNFINISHED, lock, log_identity};
 use crate::entry::GROUP;
 use crate::error::StartError;
@@ -34,6 +34,14 @@ pub(super) enum Contents<'f> {
     File(&'f SnapshotFile, Option<RecordedRevisions<'f>>),
     /// A state that is open.
     State(Box<SnapshotSource>),
+}
+
+/// The other tenants of a new member. The directory is the member's, while it is unfinished.
+pub(crate) trait OtherTenants {
+    /// Writes their states, and returns a digest of them.
+    fn write_states(&mut self, member_dir: &Path, identity: &Identity) -> Result<u64, SnapshotError>;
+    /// Writes their log, once the ID of the cluster is final.
+    fn write_log(&mut self, member_dir: &Path, identity: &Identity) -> Result<(), SnapshotError>;
 }
 
 /// Where the files of a new member are written.
@@ -90,7 +98,7 @@ pub fn restore(
     options: &RestoreOptions,
     progress: &mut dyn FnMut(u64),
 ) -> Result<Restored, SnapshotError> {
-    create(snapshot, None, options, progress)
+    create(snapshot, None, None, options, progress)
 }
 
 /// As [`restore`], and then applies revisions that followed the snapshot. The ID of the new cluster also depends on the
@@ -104,17 +112,18 @@ pub fn restore_and_replay(
     options: &RestoreOptions,
     progress: &mut dyn FnMut(u64),
 ) -> Result<Restored, SnapshotError> {
-    create(snapshot, Some(changes), options, progress)
+    create(snapshot, Some(changes), None, options, progress)
 }
 
-fn create(
+pub(crate) fn create(
     snapshot: &SnapshotFile,
     changes: Option<RecordedRevisions<'_>>,
+    tenants: Option<&mut dyn OtherTenants>,
     options: &RestoreOptions,
     progress: &mut dyn FnMut(u64),
 ) -> Result<Restored, SnapshotError> {
     let changes = changes.map(|changes| -> RecordedRevisions<'_> { changes }); // for a shorter lifetime
-    let restored = found(Contents::File(snapshot, changes), options, progress)?;
+    let restored = found(Contents::File(snapshot, changes), tenants, options, progress)?;
     Ok(Restored { same_cluster: restored.cluster_id == snapshot.header().cluster_id, ..restored })
 }
 
@@ -127,11 +136,12 @@ pub fn restore_state(
     options: &RestoreOptions,
     progress: &mut dyn FnMut(u64),
 ) -> Result<Restored, SnapshotError> {
-    found(Contents::State(Box::new(state)), options, progress)
+    found(Contents::State(Box::new(state)), None, options, progress)
 }
 
 fn found(
     contents: Contents<'_>,
+    tenants: Option<&mut dyn OtherTenants>,
     options: &RestoreOptions,
     progress: &mut dyn FnMut(u64),
 ) -> Result<Restored, SnapshotError> {
@@ -141,7 +151,7 @@ fn found(
     let mut identity = Identity::founded(name, &options.initial_cluster, token, incarnation)?;
     let target = Target::prepare(&options.data_dir, options.wal_dir.as_deref())?;
     let unfinished = options.data_dir.join(UNFINISHED);
-    let made = build(contents, options, &mut identity, &unfinished, progress);
+    let made = build(contents, tenants, options, &mut identity, &unfinished, progress);
     let revision = match made {
         Ok(revision) => revision,
         Err(error) => {
@@ -159,6 +169,7 @@ fn io(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> SnapshotEr
 
 fn build(
     contents: Contents<'_>,
+    mut tenants: Option<&mut dyn OtherTenants>,
     options: &RestoreOptions,
     identity: &mut Identity,
     unfinished: &Path,
@@ -170,8 +181,17 @@ fn build(
     }
     paths.make_private(&options.data_dir)?;
     let configuration = identity.configuration();
+    if let Some(tenants) = &mut tenants {
+        // Members whose tenants differ must refuse each other.
+        let digest = tenants.write_states(&paths.member, identity)?;
+        identity.cluster_id = mix([identity.cluster_id, digest, 0, 0]);
+    }
+    let metadata = encode_checkpoint(&configuration, tenants.is_some().then_some(&configuration));
     let volume = Volume::real(&paths);
-    let (revision, lock) = write_member(contents, identity, &configuration, options.bump_revision, &volume, progress)?;
+    let (revision, lock) = write_member(contents, identity, metadata, options.bump_revision, &volume, progress)?;
+    if let Some(tenants) = tenants {
+        tenants.write_log(&paths.member, identity)?;
+    }
     write_origin(&volume, &lock)?;
     let member = options.data_dir.join("member");
     RealDisk.rename(&paths.member, &member).map_err(io("rename", &paths.member))?;
@@ -196,11 +216,11 @@ pub fn restore_in_place(
     let incarnation = Incarnation(entropy.draw().max(1));
     let (name, token) = (&options.name, &options.initial_cluster_token);
     let mut identity = Identity::numbered(name, &options.initial_cluster, token, incarnation, |it| number(&it.name))?;
-    let configuration = identity.configuration();
+    let metadata = encode_checkpoint(&identity.configuration(), None);
     let paths = Paths::at(options.data_dir.join("member"), options.wal_dir.clone());
     let volume = Volume { disk, entropy, paths: &paths };
     let contents = Contents::File(snapshot, Some(&mut |state: &Reader| changes(state)));
-    let (_, lock) = write_member(contents, &mut identity, &configuration, options.bump_revision, &volume, &mut |_| ())?;
+    let (_, lock) = write_member(contents, &mut identity, metadata, options.bump_revision, &volume, &mut |_| ())?;
     write_origin(&volume, &lock)
 }
 
@@ -218,16 +238,16 @@ fn write_origin(volume: &Volume<'_>, lock: &Arc<DirectoryLock>) -> Result<(), Sn
 }
 
 /// A number that depends on all of these.
-fn mix(numbers: [u64; 4]) -> u64 {
+pub(crate) fn mix(numbers: [u64; 4]) -> u64 {
     let hash = Sha256::digest(numbers.map(u64::to_be_bytes).as_flattened());
     hash.iter().take(8).fold(0, |number, byte| number << 8 | u64::from(*byte))
 }
 
-/// Writes all files of a member, durably. Returns its revision, and the lock of its directory.
+/// Writes all files of a member, durably. `metadata` is that of its first checkpoint. Returns its revision, and the lock of its directory.
 pub(super) fn write_member(
     mut contents: Contents<'_>,
     identity: &mut Identity,
-    configuration: &Configuration,
+    metadata: Bytes,
     bump_revision: u64,
     volume: &Volume<'_>,
     progress: &mut dyn FnMut(u64),
@@ -238,12 +258,9 @@ pub(super) fn write_member(
         disk.create_dir_all(dir).map_err(io("create", dir))?;
     }
     let lock = Arc::new(lock(&*disk, paths.member.parent().unwrap_or(&paths.member), &paths.member)?);
-    let mut opaque = BytesMut::new();
-    encode_configuration(configuration, &mut opaque);
     // The revision is raised last, because changes continue the revisions of the snapshot.
     let has_changes = matches!(contents, Contents::File(_, Some(_)));
-    let mut refounding =
-        Refounding { opaque: opaque.freeze(), bump_revision: if has_changes { 0 } else { bump_revision } };
+    let mut refounding = Refounding { opaque: metadata, bump_revision: if has_changes { 0 } else { bump_revision } };
     let state = StateDir::open(disk.clone(), &paths.state, lock.clone()).map_err(io("create", &paths.state))?;
     state.close(); // a full disk is an error here, because nothing would wait for space
     let mut founded = write_state(&mut contents, &refounding, &state, volume.entropy.draw(), progress)?;

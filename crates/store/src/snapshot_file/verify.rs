@@ -23,6 +23,8 @@ pub struct VerifiedSnapshot {
     pub digest: [u8; DIGEST_BYTES],
     /// The number of keys at its revision.
     pub keys: u64,
+    /// Whether it is the default tenant of a cluster that has other tenants.
+    pub omits_tenants: bool,
 }
 
 impl SnapshotHeader {
@@ -53,6 +55,7 @@ pub fn verify_snapshot(from: &mut dyn Read, bytes: u64, path: &Path) -> Result<V
         tally.take(&piece).map_err(|error| damaged(reading.at, error.to_string()))?;
     }
     let keys = tally.keys();
+    let omits_tenants = crate::bootstrap::has_tenants(tally.opaque());
     let tally = tally.finish().map_err(|error| damaged(reading.at, error.to_string()))?;
     if (tally.index, tally.term, tally.revision) != (header.index, header.term, header.revision) {
         return Err(damaged(0, "the header does not match the snapshot's contents".to_owned()));
@@ -69,7 +72,7 @@ pub fn verify_snapshot(from: &mut dyn Read, bytes: u64, path: &Path) -> Result<V
         let [expected, found] = [digest, found].map(super::file::hexadecimal);
         return Err(SnapshotError::Digest { path: path.to_owned(), expected, found });
     }
-    Ok(VerifiedSnapshot { header, bytes, digest, keys })
+    Ok(VerifiedSnapshot { header, bytes, digest, keys, omits_tenants })
 }
 
 struct Reading<'r> {

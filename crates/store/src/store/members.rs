@@ -103,6 +103,13 @@ impl Store {
             checks::ready_to_remove(&members, id)?;
             if self.is_connected(id) {
                 checks::healthy_without_one(&members, |id| self.is_healthy(id))?;
+            } else {
+                // It may be running, and only this member cannot reach it.
+                checks::quorum_without(&members, id, |id| self.is_connected(id))?;
+            }
+            // The tenants' groups are unknown until they have been opened.
+            if self.tenants().is_some_and(|tenants| tenants.are_founded() && tenants.running().is_none()) {
+                return Err(StoreError::Unhealthy);
             }
             if let Some(tenancy) = self.0.tenancy.get() {
                 tenancy.prepare_removal(id).await?;

@@ -3,11 +3,12 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
-use kontiki_kv::standby::{Refusal, Request as StandbyRequest, Response, StandbyCommand, Status};
-use kontiki_kv::{Failure, Found, KeyValue, OperationError, RangeRequest};
+use kontiki_history::Place;
+use kontiki_kv::standby::{Fence, Refusal, Request as StandbyRequest, Response, StandbyCommand, Status};
+use kontiki_kv::{Alarm, Command, Failure, Found, KeyValue, OperationError, RangeRequest};
 use tokio::sync::oneshot;
 
-use super::{PENDING_BYTES_MAX, PendingBytes, Store};
+use super::{PENDING_BYTES_MAX, PendingBytes, REPLICATED_BYTES_MAX, Store};
 use crate::entry::encode_standby_entry;
 use crate::error::StoreError;
 use crate::mailbox::Request;
@@ -32,6 +33,12 @@ impl Store {
     #[must_use]
     pub fn is_standby(&self) -> bool {
         matches!(self.mode(), Mode::Copying | Mode::Standby | Mode::TakingOver)
+    }
+
+    /// True if clearing the CORRUPT alarm of this member would revive a store that its standby has replaced.
+    #[must_use]
+    pub fn is_sealed_against(&self, member: u64) -> bool {
+        Fence::read(member).is_some_and(|fence| fence.is_sealed_among(&self.reader().cutover_fences()))
     }
 
     /// The store's replication, if it has or has had one.
@@ -75,6 +82,13 @@ impl Store {
         if let StandbyRequest::Apply(command) = request {
             return self.propose_standby(command).await.map(Response::Apply);
         }
+        if let StandbyRequest::Unseal { member } = request {
+            if Fence::read(member).is_none() {
+                return Ok(Response::Apply(Err(Refusal::Malformed)));
+            }
+            self.propose(Command::Alarm { raise: false, member, alarm: Alarm::Corrupt }).await?;
+            return Ok(Response::Apply(Ok(())));
+        }
         self.read_barrier().await?;
         self.read_for_standby(request).map_err(|failure| {
             if let Failure::Storage(error) = &failure {
@@ -96,7 +110,8 @@ impl Store {
                 is_empty: reader.is_empty()?,
                 now_ms: self.0.environment.clock.time_of_day_ms(),
                 room_bytes: if self.0.link.counters.low_space.load(Relaxed) { 0 } else { self.room_bytes() },
-                request_bytes_max: (self.0.request_bytes_max + SPARE_BYTES) as u64,
+                request_bytes_max: (self.0.request_bytes_max + SPARE_BYTES).min(REPLICATED_BYTES_MAX - SPARE_BYTES)
+                    as u64,
             })),
             StandbyRequest::Page { range, revision, keys_only } => {
                 let mut pages = reader.pages(RangeRequest { range, revision, keys_only, ..RangeRequest::default() })?;
@@ -111,7 +126,15 @@ impl Store {
             }
             StandbyRequest::Lease { id } => Response::Lease(reader.lease(id)?),
             StandbyRequest::Accounts => Response::Accounts(reader.accounts()),
-            StandbyRequest::Apply(_) => unreachable!("a command is proposed, and not read"),
+            StandbyRequest::SourcePlace => Response::Place(reader.source_place()?),
+            StandbyRequest::PlaceAfter(known) => {
+                let history = self.timelines();
+                let descends = known.is_none_or(|known| history.descends_from(&[Place::decode(&known)]));
+                Response::Place(history.place().filter(|_| descends).map(|place| place.encode()))
+            }
+            StandbyRequest::Apply(_) | StandbyRequest::Unseal { .. } => {
+                unreachable!("a command is proposed, and not read")
+            }
         })
     }
 
@@ -125,6 +148,9 @@ impl Store {
         let token = parts.link.token();
         let payload = encode_standby_entry(self.epoch(), parts.identity.member_id, token, &self.1, &command);
         drop(command);
+        if !parts.can_replicate(payload.len()) {
+            return Err(StoreError::RequestTooLarge);
+        }
         let waiting = PendingBytes::begin(&parts.link.pending_bytes, payload.len() as u64);
         if waiting.total > PENDING_BYTES_MAX {
             return Err(StoreError::TooManyRequests);

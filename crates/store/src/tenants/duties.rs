@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_health::duty::Status;
+use kontiki_health::duty::{Status, deadline_after_takeover};
 
 use super::host::Host;
 use super::slot::Slot;
@@ -74,8 +74,11 @@ impl Host {
         self.most_urgent(self.open_slots(), |slot, _| {
             let shared = slot.shared();
             let (complete_until, _) = shared.change_log?;
+            let since = shared.writes_change_log_since?;
+            let is_failing = shared.change_log_failure.is_some();
             // A new leader does not know yet how much its predecessor has saved.
-            let deadline = complete_until.max(shared.writes_change_log_since?).saturating_add(allowance);
+            let due = if complete_until > since { complete_until } else { Duration::ZERO };
+            let deadline = deadline_after_takeover(due, since, allowance, is_failing);
             let status = Status::at(self.site.now(), Some(complete_until), Some(deadline));
             Some(Status {
                 cause: shared.change_log_failure.clone().or(shared.replica.backup_trouble.clone()),
@@ -97,9 +100,11 @@ impl Host {
             let shared = slot.shared();
             let age = shared.backups.age(position(&shared.replica), record.created_ms, now_ms)?;
             let due = Duration::from_millis(now_ms.saturating_sub(age.lag_ms)).saturating_add(limits.interval);
-            // After a restart or an election, the member needs time for a backup that is long due.
             let responsible_since = Duration::from_millis(shared.backups.responsible_since_ms()?);
-            let deadline = due.max(responsible_since).saturating_add(limits.duration);
+            let is_failing = shared.backup_fails_since.is_some();
+            // A member that cannot find any backup does not know for how long one has been due.
+            let due = if is_failing && age.taken_ms.is_none() { Duration::ZERO } else { due };
+            let deadline = deadline_after_takeover(due, responsible_since, limits.duration, is_failing);
             let last = age.taken_ms.map(Duration::from_millis);
             let status = Status::at(Duration::from_millis(now_ms), last, Some(deadline));
             Some(Status { cause: shared.replica.backup_trouble.clone(), ..status })

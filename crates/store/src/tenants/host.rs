@@ -108,6 +108,8 @@ pub struct Host {
     pub(super) catalog: RwLock<Catalog>,
     /// The revision of the directory that the catalog shows. Zero until it is read.
     pub(super) revision: watch::Sender<i64>,
+    /// The nonce of the last token that this process has issued for scheduled settings.
+    pub(super) settings_nonce: std::sync::atomic::AtomicU32,
     /// Calls to all tenants since the start.
     requests: AtomicU64,
     /// Whether the member runs in strict identity mode.
@@ -365,6 +367,7 @@ impl Host {
             active,
             catalog: RwLock::default(),
             revision: watch::Sender::new(0),
+            settings_nonce: 0.into(),
             requests: AtomicU64::new(0),
             is_strict: AtomicBool::new(false),
             port_turn: tokio::sync::Mutex::default(),

@@ -86,7 +86,7 @@ impl Identities {
         self.bindings.iter().filter(|(_, binding)| is_own(binding)).map(|(name, _)| name.clone()).collect_set()
     }
 
-    fn entries(&self) -> Vec<(Key, serde_json::Value)> {
+    pub(super) fn entries(&self) -> Vec<(Key, serde_json::Value)> {
         let bindings = self.bindings.iter().map(|(name, it)| (Key::Certificate(name.clone()), serde_json::json!(it)));
         let histories = self.name_histories.iter();
         bindings.chain(histories.map(|(name, it)| (Key::NameHistory(name.clone()), serde_json::json!(it)))).collect()

@@ -14,12 +14,13 @@
 //! | `identity` | binds certificates to tenants, and keeps them from a later tenant with the same name |
 //! | `ports` | assigns ports, and keeps them when a member's range changes |
 //! | `backups` | records the tokens that identify a tenant's own backups |
+//! | `saved_settings` | the list of tenants in a backup |
 //! | `open_tenant` | lets the change log follow a tenant without keeping it open |
 //! | `restored_settings` | gives a restored tenant its former port, limits and admissions |
 //! | `follower` | follows the directory, and creates and removes replicas as it says |
 //! | `membership` | gives every group the members of the cluster |
 //! | `former_members` | remembers the members that `--force-new-cluster` has left behind |
-//! | `recovered` | writes the files of a tenant for `kontiki recover` |
+//! | `recovered` | writes the files of a tenant for `kontiki recover` and `backup restore --all` |
 //! | `housekeeping` | the one timer of all tenants, and their budget of memory |
 //! | `machine` | the state machine: a store that is open, or only the position of its last checkpoint |
 //! | `slot` | what that state machine shares with its clients |
@@ -59,18 +60,20 @@ mod pool;
 mod ports;
 pub(crate) mod recovered;
 mod restored_settings;
+mod saved_settings;
 mod site;
 mod slot;
 mod tenancy;
 mod unfinished;
 mod usage;
 
-pub use crate::backup_tokens::{BackupToken, BackupTokens};
+pub use crate::backup_tokens::{BackupToken, BackupTokens, ClusterBranch};
 pub use crate::bootstrap::has_tenants;
 pub use crate::catalog::{Limits, NAME_BYTES_MAX, Record, State, lineage};
 pub use crate::snapshot_file::replay_snapshot;
 pub use admin::{Change, Port, Replace, Which};
 pub use backup_age::{BackupAge, BackupSurvey};
+pub use backups::SettingsBackup;
 pub use cpu::run_yielding;
 pub use duties::BackupLimits;
 pub use effort::Breadth;
@@ -83,6 +86,7 @@ pub use membership::Roster;
 pub use open_tenant::{Observer, OpenTenant};
 pub use pool::Background;
 pub use restored_settings::{RestoreTerms, RestoredSettings, is_snapshot_of};
+pub use saved_settings::{ManualBackups, SavedSettings, SavedTenant};
 pub use site::{MEMORY_BYTES_DEFAULT, MemberName, Spawn, Template};
 pub use slot::Replica;
 pub use tenancy::Tenants;

@@ -51,8 +51,10 @@ pub struct Replica {
     pub configuration: Arc<Configuration>,
     /// Its revision.
     pub revision: i64,
-    /// The index of the last entry that may have changed its state, if there was one since the start of this member.
+    /// The index of the last entry that may have changed its state. At first, it is that of the checkpoint.
     pub last_command: u64,
+    /// Its place when it last became dormant, if it has done so.
+    pub saved_place: Option<kontiki_history::Place>,
     /// The size of its state.
     pub bytes: u64,
     /// True if it has the alarm NOSPACE.
@@ -204,6 +206,7 @@ impl Slot {
         let Some(Limits { quota_bytes, watches, .. }) = limits else { return };
         let quota = quota_bytes.map_or(self.site.template.quota, |bytes| i64::try_from(bytes).unwrap_or(i64::MAX));
         store.0.quota.store(quota, Relaxed);
+        store.0.is_quota_common.store(quota_bytes.is_some(), Relaxed);
         // The watch of the change log is not the tenant's.
         let own_watches = usize::from(watches > 0 && self.site.observer.get().is_some());
         store.0.link.hub.limit_watches(watches as usize + own_watches);
@@ -329,6 +332,7 @@ impl Slot {
             request_timeout: template.request_timeout,
             request_bytes_max: template.request_bytes_max,
             quota: AtomicI64::new(if self.id == DIRECTORY { 0 } else { template.quota }),
+            is_quota_common: false.into(),
             auth: self.site.auth.for_tenant(environment),
             progress_interval: template.progress_interval,
             membership: MembershipOptions::default(),

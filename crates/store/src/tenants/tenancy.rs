@@ -133,6 +133,12 @@ impl Tenants {
         self.member.host.borrow().clone()
     }
 
+    /// Whether this member knows that the cluster has tenants. They may not run yet.
+    #[must_use]
+    pub fn are_founded(&self) -> bool {
+        self.store.0.link.founders.borrow().is_some()
+    }
+
     /// Waits until the cluster has tenants, perhaps for ever.
     pub async fn until_running(&self) -> Arc<Host> {
         let mut host = self.member.host.subscribe();

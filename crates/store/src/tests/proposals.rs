@@ -46,6 +46,15 @@ async fn a_request_may_have_as_many_bytes_as_the_flag_says() {
 }
 
 #[tokio::test]
+async fn a_request_that_no_frame_can_carry_is_refused_whatever_the_flag_says() {
+    let mut cluster = Cluster::with(3, |options| options.request_bytes_max = 128 << 20).await;
+    let store = cluster.store(1);
+    let huge = put("k", &"v".repeat(kontiki_transport::FRAME_BYTES_MAX));
+    assert_eq!(cluster.run(store.propose(huge)).await.map(drop), Err(StoreError::RequestTooLarge));
+    assert_eq!(cluster.run(store.propose(put("k", "v"))).await.unwrap().revision, 2);
+}
+
+#[tokio::test]
 async fn only_so_many_proposals_and_bytes_wait_at_a_time() {
     let mut cluster = Cluster::of(1).await;
     let store = cluster.store(1);

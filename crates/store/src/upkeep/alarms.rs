@@ -44,15 +44,20 @@ pub(crate) fn can_lower_alarm(store: &Store) -> bool {
 }
 
 fn obsolete_alarms(store: &Store, clears_no_space: bool) -> Vec<(u64, Alarm)> {
-    let own = store.0.identity.member_id;
     let mut alarms = store.reader().alarms().unwrap_or_default();
     alarms.retain(|(member, alarm)| match alarm {
-        // Sizes and quotas differ, so each member decides on its own alarm. A member that has left cannot.
-        Alarm::NoSpace => clears_no_space && (*member == own || has_left(store, *member)) && has_room(store),
+        Alarm::NoSpace => {
+            clears_no_space && (has_quota_of(store, *member) || has_left(store, *member)) && has_room(store)
+        }
         // The fence of a cutover names a member that never existed.
         Alarm::Corrupt => Fence::read(*member).is_none() && has_left(store, *member),
     });
     alarms
+}
+
+/// The member that has raised an alarm may be down. Another one can stand in for it only if both have the same quota.
+fn has_quota_of(store: &Store, member: u64) -> bool {
+    member == store.0.identity.member_id || store.0.is_quota_common.load(Relaxed)
 }
 
 /// True if a tenth of the quota is free, so that the next write does not raise the alarm again.

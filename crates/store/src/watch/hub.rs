@@ -1,19 +1,20 @@
 //! The hub, which gives the events of the state machine to the streams.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use kontiki_kv::{Event, Reader};
 use kontiki_raft::planted::planted;
 use kontiki_sync::{Mutex, MutexGuard};
-use kontiki_world::Clock;
+use kontiki_world::{Clock, before};
 use tokio::sync::Notify;
 
 use super::history::History;
 use super::index::{Index, Synced, WatchName};
 use super::queue::Queue;
+use super::retained::Retained;
 use super::{SharedEvent, WatchBacklog, WatchBounds, WatchFilter};
 use crate::bug;
 
@@ -48,6 +49,7 @@ pub struct Hub {
     distributor: Mutex<Distributor>,
     inbound: Mutex<Inbound>,
     wake: Notify,
+    has_overflowed: AtomicBool,
     /// All watches. If there are none, events are dropped.
     watches: AtomicUsize,
     /// The bytes of their keys.
@@ -91,9 +93,26 @@ struct Inbound {
     events: usize,
     bytes: usize,
     /// There were too many events. Watches must read the storage, beginning at this revision.
-    overflowed: Option<i64>,
+    overflowed: Option<(i64, Arc<Retained>)>,
+    /// What the watches that an overflow has displaced hold on to.
+    retained: Weak<Retained>,
     /// The last published revision.
     published: i64,
+}
+
+impl Inbound {
+    fn retained(&mut self) -> Arc<Retained> {
+        let retained = self.retained.upgrade().unwrap_or_default();
+        self.retained = Arc::downgrade(&retained);
+        retained
+    }
+
+    /// Drops the events up to this revision, which watches then read from the storage.
+    fn overflow(&mut self, revision: i64) {
+        let first = self.revisions.front().map_or(revision, |(first, _)| *first);
+        self.overflowed = Some((first, self.retained()));
+        self.revisions.clear();
+    }
 }
 
 fn bytes(event: &Event) -> usize {
@@ -112,9 +131,11 @@ impl Hub {
                 events: 0,
                 bytes: 0,
                 overflowed: None,
+                retained: Weak::new(),
                 published,
             }),
             wake: Notify::new(),
+            has_overflowed: AtomicBool::new(false),
             watches: AtomicUsize::new(0),
             key_bytes: AtomicUsize::new(0),
             watches_max: AtomicUsize::new(WATCHES_MAX),
@@ -163,8 +184,8 @@ impl Hub {
         inbound.revisions.push_back((revision, events));
         let bytes_max = self.bounds.published_bytes.min(kontiki_kv::PREVIOUS_BYTES_MAX);
         if inbound.events > self.bounds.published_events || inbound.bytes > bytes_max {
-            inbound.overflowed = inbound.revisions.front().map(|(first, _)| *first);
-            inbound.revisions.clear();
+            inbound.overflow(revision);
+            self.has_overflowed.store(true, Ordering::Relaxed);
         }
     }
 
@@ -173,9 +194,17 @@ impl Hub {
         let mut inbound = self.inbound();
         inbound.published = revision;
         if inbound.overflowed.is_none() && self.is_watched() {
-            inbound.overflowed = Some(inbound.revisions.front().map_or(revision, |(first, _)| *first));
-            inbound.revisions.clear();
+            inbound.overflow(revision);
+            self.has_overflowed.store(true, Ordering::Relaxed);
         }
+    }
+
+    /// Retains the history before a compaction for displaced watches. Revisions that are not published yet may displace more,
+    /// so the caller keeps the result until they are.
+    pub fn before_compaction(&self, frozen: impl FnOnce() -> Reader) -> Option<Arc<Retained>> {
+        let retained = self.is_watched().then(|| self.inbound().retained())?;
+        retained.add(frozen());
+        Some(retained)
     }
 
     /// True if events should contain the previous value. Otherwise a new watch reads it from the storage.
@@ -196,7 +225,8 @@ impl Hub {
 
     /// Wakes the task that distributes events.
     pub fn wake(&self) {
-        if self.is_watched() {
+        // An overflow may retain history, which only that task releases.
+        if self.is_watched() || self.has_overflowed.swap(false, Ordering::Relaxed) {
             self.wake.notify_one();
         }
     }
@@ -204,7 +234,11 @@ impl Hub {
     /// Distributes events for ever. The store runs this as a task.
     pub async fn run(&self, clock: &dyn Clock) {
         loop {
-            self.wake.notified().await;
+            let retained = self.inbound().retained.upgrade();
+            match retained.and_then(|retained| retained.expire(clock.now())) {
+                Some(expiry) => drop(before(clock, expiry, self.wake.notified()).await),
+                None => self.wake.notified().await,
+            }
             while !self.distributor().distribute(&self.inbound, WORK_PER_TURN) {
                 tokio::task::yield_now().await;
             }
@@ -323,7 +357,7 @@ impl Hub {
         let mut distributor = self.distributor();
         distributor.distribute_all(&self.inbound);
         let published = std::mem::replace(&mut self.inbound().published, revision);
-        distributor.resume_all(published + 1);
+        distributor.resume_all(published + 1, None);
         self.history.clear();
     }
 }
@@ -375,8 +409,8 @@ impl Distributor {
         std::mem::swap(&mut self.taken, &mut inbound.revisions);
         let (overflowed, published) = (inbound.overflowed.take(), inbound.published);
         drop(inbound);
-        if let Some(from) = overflowed {
-            self.resume_all(from);
+        if let Some((from, retained)) = overflowed {
+            self.resume_all(from, Some(&retained));
         }
         published
     }
@@ -416,7 +450,7 @@ impl Distributor {
             if let Some(watch) = self.index.remove(name) {
                 let from = if planted(bug::SLOW_WATCH_LOSES_EVENT) { revision + 1 } else { revision };
                 if !planted(bug::SLOW_WATCH_FORGOTTEN) {
-                    watch.queue.push_resume(name.1, from, watch.filter.clone());
+                    watch.queue.push_resume(name.1, from, watch.filter.clone(), None);
                 }
             }
         }
@@ -424,10 +458,10 @@ impl Distributor {
     }
 
     /// Makes all watches read the storage, beginning at this revision.
-    fn resume_all(&mut self, from: i64) {
+    fn resume_all(&mut self, from: i64, retained: Option<&Arc<Retained>>) {
         for name in self.index.names() {
             if let Some(watch) = self.index.remove(name) {
-                watch.queue.push_resume(name.1, watch.from.max(from), watch.filter.clone());
+                watch.queue.push_resume(name.1, watch.from.max(from), watch.filter.clone(), retained.cloned());
             }
         }
     }

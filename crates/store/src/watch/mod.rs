@@ -16,6 +16,7 @@ mod hub;
 mod index;
 mod intervals;
 mod queue;
+mod retained;
 mod span;
 mod stream;
 #[cfg(test)]
@@ -26,6 +27,7 @@ use kontiki_kv::{Event, EventKind, KeyRange};
 pub use bounds::{WatchBacklog, WatchBounds};
 pub use event::SharedEvent;
 pub use hub::Hub;
+pub(crate) use retained::Retained;
 use span::Span;
 pub(crate) use stream::OnError;
 pub use stream::WatchStream;

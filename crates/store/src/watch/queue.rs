@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use kontiki_sync::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
+use super::retained::Retained;
 use super::{SharedEvent, WatchBounds, WatchFilter, WatchKind, WatchResponse};
 
 /// The limit for all queues together.
@@ -61,6 +62,8 @@ pub enum Item {
         watch_id: i64,
         from: i64,
         filter: WatchFilter,
+        /// Set if the hub has displaced the watch, whose client was not slow.
+        retained: Option<Arc<Retained>>,
     },
     /// This item is no longer needed.
     Removed,
@@ -185,8 +188,8 @@ impl Queue {
     }
 
     /// Adds the notice that a watch is no longer synced.
-    pub fn push_resume(&self, watch_id: i64, from: i64, filter: WatchFilter) {
-        self.push(Item::Resume { watch_id, from, filter });
+    pub fn push_resume(&self, watch_id: i64, from: i64, filter: WatchFilter, retained: Option<Arc<Retained>>) {
+        self.push(Item::Resume { watch_id, from, filter, retained });
     }
 
     /// Adds progress of the whole stream. If the last item is an older progress, it is updated.

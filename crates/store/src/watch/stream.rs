@@ -11,6 +11,7 @@ use kontiki_world::{Clock, before};
 use super::history::{History, Selected};
 use super::hub::WatchLimit;
 use super::queue::{Item, Queue};
+use super::retained::Retained;
 use super::span::Span;
 use super::{Hub, WatchCreate, WatchFilter, WatchKind, WatchResponse};
 use crate::blocking::block_if;
@@ -39,11 +40,18 @@ struct Unsynced {
     next: i64,
     /// True if revision `next` is large, and the watch has too many keys to read its part quickly.
     needs_large_read: bool,
+    retained: Option<Arc<Retained>>,
 }
 
 impl Unsynced {
     fn new(filter: WatchFilter, next: i64) -> Unsynced {
-        Unsynced { filter, next, needs_large_read: false }
+        Unsynced { filter, next, needs_large_read: false, retained: None }
+    }
+
+    /// The retained history, if only that has the watch's next events. An owner that reads the history itself copes with
+    /// compactions.
+    fn frozen_reader(&self, current: &Reader, owner_reads: bool) -> Option<Reader> {
+        self.retained.as_ref().filter(|_| !owner_reads)?.reader_for(self.next, current)
     }
 }
 
@@ -283,9 +291,9 @@ impl WatchStream {
         loop {
             match self.queue.pop()? {
                 Item::Removed => {}
-                Item::Resume { watch_id, from, filter } => {
+                Item::Resume { watch_id, from, filter, retained } => {
                     if self.live.contains_key(&watch_id) {
-                        self.lag(watch_id, Unsynced::new(filter, from));
+                        self.lag(watch_id, Unsynced { retained, ..Unsynced::new(filter, from) });
                     }
                 }
                 Item::Response(response) => {
@@ -374,9 +382,10 @@ impl WatchStream {
 
     /// A large revision makes all watches fall behind. Those that need little of it must not wait for those that need much.
     fn choose_step(&mut self, watch_id: i64, owner_reads: bool) -> Step {
-        let reader = self.current.get();
         let history = &self.hub.history;
         let watch = self.unsynced.get_mut(&watch_id).expect("it is the watch whose turn it is");
+        let current = self.current.get();
+        let reader = watch.frozen_reader(&current, owner_reads).unwrap_or(current);
         if !watch.needs_large_read && !history.is_large(&reader, watch.next) {
             return Step::Page;
         }
@@ -402,14 +411,26 @@ impl WatchStream {
             return None;
         }
         let handled = |next_revision| Selected { events: Vec::new(), next_revision, has_read: true };
+        let frozen = watch.frozen_reader(&reader, read.is_some());
         let selected = match (step, read) {
             (Step::Part(part), _) => Ok(part),
             (Step::Page | Step::Large, Some(read)) => read(&reader, watch.next).map(handled),
-            (Step::Page | Step::Large, None) => {
-                self.hub.history.events_for(&reader, &watch.filter, watch.next, self.hub.lagging())
-            }
+            (Step::Page | Step::Large, None) => self.hub.history.events_for(
+                frozen.as_ref().unwrap_or(&reader),
+                &watch.filter,
+                watch.next,
+                self.hub.lagging(),
+            ),
         };
+        if frozen.is_none() && watch.frozen_reader(&reader, read.is_some()).is_some() {
+            return None; // a compaction has overtaken the read, so the next one uses the retained history
+        }
         match selected {
+            // That file may have been replaced since, so the error says nothing about the present one.
+            Err(Failure::Storage(_)) if frozen.is_some() => {
+                watch.retained = None;
+                None
+            }
             Ok(Selected { events, next_revision, has_read }) => {
                 watch.next = next_revision;
                 watch.needs_large_read = false;

@@ -272,3 +272,25 @@ async fn a_stream_that_is_no_longer_polled_does_not_keep_others_from_a_large_rev
     drop(turn);
     assert!(world.link.hub.history.large_read.try_lock().is_ok());
 }
+
+#[tokio::test]
+async fn a_compaction_cancels_no_watch_that_the_hub_has_displaced_until_the_retention_ends() {
+    for is_expired in [false, true] {
+        let mut world = World::new();
+        world.watch(0);
+        (0..50).for_each(|_| world.put()); // more than the hub keeps
+        let retained = world.link.hub.before_compaction(|| world.kv.batch().frozen_history()).unwrap();
+        world.apply(&Command::Compact { revision: 51 });
+        if is_expired {
+            let expiry = retained.expire(Duration::ZERO).unwrap();
+            assert_eq!(retained.expire(expiry), None);
+            world.stream.request_progress();
+            while world.stream.next().await.kind != (WatchKind::Canceled { compact_revision: 51 }) {}
+            continue;
+        }
+        let left = Arc::downgrade(&retained);
+        drop(retained);
+        assert_eq!(world.until_progress().await, ((2..=51).collect(), 51));
+        assert_eq!(left.strong_count(), 0, "the watch has caught up");
+    }
+}

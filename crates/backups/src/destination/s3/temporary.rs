@@ -17,7 +17,7 @@ use rusty_s3::Credentials;
 use super::address::{DestinationOptions, amazon_endpoint, is_amazon};
 use super::credentials::{credentials, variable};
 use super::http::{Client, Request, Response};
-use super::refusal::element;
+use super::refusal::{self, element};
 use crate::destination::error::CredentialsError;
 use crate::time;
 
@@ -36,6 +36,8 @@ const AGENTS: [IpAddr; 3] = [
     IpAddr::V6(Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x23)),
 ];
 
+/// The errors with status 400 after which Amazon's token service should be asked again.
+const TRANSIENT: [&str; 4] = ["Throttling", "ThrottlingException", "RequestLimitExceeded", "IDPCommunicationError"];
 const TOKEN_BYTES_MAX: u64 = 1 << 20;
 /// The shortest time between two renewals, unless the storage has rejected the credentials.
 const RENEWAL_PAUSE: Duration = Duration::from_secs(1);
@@ -102,32 +104,34 @@ impl Issuer {
         let ca_file = Some(options.ca_file.trim()).filter(|path| !path.is_empty() && !is_public).map(PathBuf::from);
         match Client::new(url.scheme_str() == Some("https"), ca_file, "") {
             Ok(client) => Ok(Issuer { url, client: client.named_by(setting), protocol }),
-            Err(problem) => Err(CredentialsError::Issuer { issuer: setting.to_owned(), problem }),
+            Err(problem) => Err(CredentialsError::Issuer { issuer: setting.to_owned(), problem, may_pass: false }),
         }
     }
 
-    fn failure(&self, problem: String) -> CredentialsError {
+    fn failure(&self, problem: String, may_pass: bool) -> CredentialsError {
         let server = self.url.authority().map(ToString::to_string).unwrap_or_default();
         let issuer = match self.protocol {
             Protocol::WebIdentity { .. } => format!("the security token service at {server}"),
             Protocol::Container => format!("the credentials endpoint at {server}"),
         };
-        CredentialsError::Issuer { issuer, problem }
+        CredentialsError::Issuer { issuer, problem, may_pass }
     }
 
     fn issue(&self) -> Result<(Credentials, Duration), CredentialsError> {
-        let response = self.client.send(self.request()?).map_err(|problem| self.failure(problem))?;
+        let response = self.client.send(self.request()?).map_err(|problem| self.failure(problem, true))?;
         if !response.status.is_success() {
             // The message of a service may quote the token, so only its code is shown.
             let code = element(&response, "Code").filter(|code| is_error_code(code));
+            let may_pass =
+                refusal::may_pass(&response) || code.as_deref().is_some_and(|code| TRANSIENT.contains(&code));
             let code = code.map(|code| format!(" ({code})")).unwrap_or_default();
-            return Err(self.failure(format!("the service responded with status {}{code}", response.status)));
+            return Err(self.failure(format!("the service responded with status {}{code}", response.status), may_pass));
         }
         let issued = match self.protocol {
             Protocol::WebIdentity { .. } => read_xml(&response),
             Protocol::Container => read_json(&response),
         };
-        let issued = issued.ok_or_else(|| self.failure("the response contains no credentials".to_owned()))?;
+        let issued = issued.ok_or_else(|| self.failure("the response contains no credentials".to_owned(), false))?;
         let expiry_ms = issued.expiry.and_then(|expiry| time::of_compact(expiry.trim()));
         let lifetime = expiry_ms.map(|expiry| Duration::from_millis(expiry.saturating_sub(time::now())));
         Ok((issued.credentials, lifetime.unwrap_or(DEFAULT_LIFETIME)))

@@ -7,7 +7,7 @@ use super::{PATIENCE, Terms};
 use crate::standby::compare::{Pace, compare};
 use crate::standby::error::{Side, StandbyError};
 use crate::standby::mirror;
-use crate::standby::pair::{Pair, State};
+use crate::standby::pair::{Pair, State, check_peer};
 use crate::standby::reads::Ask;
 use crate::standby::remote::Remote;
 use crate::standby::reports::record_difference;
@@ -17,6 +17,8 @@ use crate::standby::{etcd, fence, scope};
 const COMPARISONS_MAX: usize = 3;
 /// A busy etcd can be slow to serve its metrics, so a member counts as stalled only after this many attempts.
 const METRICS_ATTEMPTS: usize = 3;
+/// The largest `--max-request-bytes` that etcd accepts without a warning.
+const REQUEST_BYTES_MAX: u64 = 10 << 20;
 
 /// Checks that the standby can take over, warns about what the fence will do, and brings the standby's users and leases
 /// up to date. Returns the epoch of the record that it has checked.
@@ -70,18 +72,6 @@ pub async fn check<R: Remote>(pair: &Pair<R>, terms: Terms) -> Result<u64, Stand
     Ok(record.epoch)
 }
 
-/// Checks that the flags name the cluster that the record is about.
-pub(super) async fn check_peer<R: Remote>(pair: &Pair<R>, record: &Record) -> Result<(), StandbyError> {
-    let peer = match pair.role {
-        Role::Standby => pair.source_head().await?,
-        Role::SourceOfEtcd => pair.standby.head().await.map_err(StandbyError::at_standby)?,
-    };
-    if peer.cluster_id != record.peer.cluster_id {
-        return Err(StandbyError::OtherPeer(record.peer.endpoints.escape_debug().to_string()));
-    }
-    Ok(())
-}
-
 async fn check_alarms<R: Remote>(pair: &Pair<R>) -> Result<(), StandbyError> {
     for (store, side) in [(&pair.source, Side::Source), (&pair.standby, Side::Standby)] {
         for (member, alarm) in store.alarms().await.map_err(|error| StandbyError::Call(side, error))? {
@@ -132,6 +122,9 @@ async fn check_alarm_fence<R: Remote>(pair: &Pair<R>, terms: Terms) -> Result<()
         return Err(StandbyError::CannotSeeClients(
             "etcd does not serve /metrics on its client port, so its remaining clients cannot be detected",
         ));
+    }
+    if let Some(room) = activity.room_behind_fence.filter(|room| *room < REQUEST_BYTES_MAX) {
+        return Err(StandbyError::EtcdNearlyFull(room));
     }
     if !activity.unseen.is_empty() {
         pair.warn(format!(

@@ -5,22 +5,26 @@
 
 mod checks;
 mod forced;
+mod handover;
+mod settings;
+mod throttle;
 
 use std::time::Duration;
 
-use kontiki_kv::standby::{Action, Fence, Phase, Record, Refusal, Role};
+use kontiki_kv::standby::{Action, Fence, Phase, Record, Refusal, Role, Takeover};
 
 pub use self::checks::check;
-pub use self::forced::{Forced, force};
+pub use self::forced::{Forced, force, unfence};
+pub use self::settings::risks_for_clients;
 use super::changes::Changes;
 use super::compare::compare_counts;
 use super::error::{HookError, StandbyError};
 use super::follow::LOOK_EVERY;
 use super::mirror;
-use super::pair::Pair;
+use super::pair::{Pair, check_peer};
 use super::reads::Ask;
 use super::remote::{Activity, Remote};
-use super::{etcd, fence};
+use super::{etcd, fence, seal};
 
 /// How long a step that does not keep clients waiting is repeated.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -28,10 +32,10 @@ const PATIENCE: Duration = Duration::from_secs(30);
 const NEARLY_CURRENT: Duration = Duration::from_millis(250);
 /// While writes are paused, all leases are read again only if they are at most this many.
 const LEASES_IN_PAUSE_MAX: usize = 1_000;
-/// How long the last look at a fenced etcd may take. The operator may have stopped it to disconnect its clients.
-const LAST_LOOK: Duration = Duration::from_millis(300);
-/// The same for a source that must still be told something.
+/// How long a call may take that the operator need not wait for, because the store may have been stopped.
 const LAST_CALL: Duration = Duration::from_secs(5);
+/// How long the clients wait for the removal of an etcd's marker.
+const UNMARKING_MAX: Duration = Duration::from_millis(300);
 /// A shared source goes on counting revisions, and tells them to watchers that have not been switched yet. The standby
 /// skips this many, so that those watchers miss none of its events.
 const PREFIX_BUMP: u64 = 1_000_000_000;
@@ -68,6 +72,8 @@ pub enum Aftermath {
         /// True if clients may have been switched to the standby.
         after_switch: bool,
     },
+    /// The source does not respond, so the cutover can be neither finished nor undone.
+    Undecided,
     /// The source may still be fenced, because the abort has failed too.
     Stuck(StandbyError),
     /// The standby has taken over, but its clients have not been switched.
@@ -88,8 +94,12 @@ pub async fn promote<R: Remote>(
     terms: Terms,
     switch: impl AsyncFn() -> Result<(), HookError>,
 ) -> Result<Promotion, Failed> {
-    let record = begin(pair, terms).await.map_err(|error| Failed { error, aftermath: Aftermath::NotBegun })?;
-    let mut cutover = Cutover { pair, terms, record, fenced_at: None, has_switched: false };
+    let not_begun = |error| Failed { error, aftermath: Aftermath::NotBegun };
+    if let Some(revision) = seal_for_etcd(pair).await.map_err(not_begun)? {
+        return Ok(Promotion { revision, pause: None, source_serves_reads: false });
+    }
+    let record = begin(pair, terms).await.map_err(not_begun)?;
+    let mut cutover = Cutover { pair, terms, record, fenced_at: None, drained_revision: None, has_switched: false };
     let promoted = tokio::select! {
         biased;
         promoted = cutover.run(&switch) => promoted,
@@ -97,6 +107,9 @@ pub async fn promote<R: Remote>(
     };
     let revision = match promoted {
         Ok(revision) => revision,
+        Err(error @ StandbyError::FenceUnconfirmed(_)) => {
+            return Err(Failed { error, aftermath: Aftermath::Undecided });
+        }
         Err(error) => {
             let aftermath = match abort_epoch(pair, Some(cutover.record.epoch)).await {
                 Ok(_) => Aftermath::Aborted { after_switch: cutover.has_switched },
@@ -109,7 +122,7 @@ pub async fn promote<R: Remote>(
     // An etcd cannot hold writes back, so its clients must not arrive before the decision.
     if pair.role == Role::SourceOfEtcd {
         // This comes first, because changing a role can invalidate the tokens of clients.
-        if pair.within(LAST_LOOK, etcd::unmark(pair)).await != Some(Ok(())) {
+        if pair.within(UNMARKING_MAX, etcd::unmark(pair)).await != Some(Ok(())) {
             pair.warn("etcd may still have the role that marks it as a standby: run this command again to remove it");
         }
         switch()
@@ -122,6 +135,18 @@ pub async fn promote<R: Remote>(
         && pair.within(LAST_CALL, pair.source_status()).await.is_some_and(|status| matches!(status, Ok(None)))
         && is_running(&pair.source.activity().await);
     Ok(Promotion { revision, pause, source_serves_reads })
+}
+
+/// Seals the source if its standby is an etcd that has been promoted by force, and returns that etcd's revision.
+async fn seal_for_etcd<R: Remote>(pair: &Pair<R>) -> Result<Option<i64>, StandbyError> {
+    let attempt = async || {
+        if pair.role == Role::Standby || !etcd::has_taken_over(&pair.standby).await? {
+            return Ok(None);
+        }
+        let head = pair.standby.head().await.map_err(StandbyError::at_standby)?;
+        seal::source_of_etcd(pair).await.map(|()| Some(head.revision))
+    };
+    pair.persist(PATIENCE, attempt).await
 }
 
 fn is_running(etcd: &Activity) -> bool {
@@ -141,12 +166,15 @@ async fn current_record<R: Remote>(pair: &Pair<R>) -> Result<Record, StandbyErro
 /// Returns the record of a cutover that has begun, now or earlier.
 async fn begin<R: Remote>(pair: &Pair<R>, terms: Terms) -> Result<Record, StandbyError> {
     let mut record = pair.persist(PATIENCE, async || current_record(pair).await).await?;
+    if matches!(record.phase, Phase::Promoted { takeover: Takeover::Independent, .. }) {
+        return Err(StandbyError::IndependentCopy);
+    }
     if record.phase == Phase::Aborting {
         pair.say("finishing an earlier abort first");
         abort(pair).await?;
     } else if !matches!(record.phase, Phase::Copying { .. } | Phase::Following) {
         // The cutover may have gone as far as stopping the source, so a source that does not respond is no error.
-        match pair.within(LAST_CALL, checks::check_peer(pair, &record)).await {
+        match pair.within(LAST_CALL, check_peer(pair, &record)).await {
             Some(Err(error)) if !error.is_transient() => return Err(error),
             _ if record.is_promoted() => pair.say("the standby has already been promoted"),
             _ => pair.say("continuing an interrupted cutover"),
@@ -171,6 +199,8 @@ struct Cutover<'c, R> {
     /// The record at the start of this run.
     record: Record,
     fenced_at: Option<Duration>,
+    /// None if an earlier run has drained the source.
+    drained_revision: Option<i64>,
     has_switched: bool,
 }
 
@@ -178,35 +208,50 @@ impl<R: Remote> Cutover<'_, R> {
     /// Returns the revision of the promotion.
     async fn run(&mut self, switch: &impl AsyncFn() -> Result<(), HookError>) -> Result<i64, StandbyError> {
         let pair = self.pair;
+        let is_whole = self.record.prefix.is_empty();
         match self.record.phase {
-            Phase::Promoted { revision, forced } => {
-                if forced {
-                    self.fence_late().await;
-                } else {
-                    pair.within(LAST_CALL, self.stop_reads_late()).await;
-                }
+            Phase::Promoted { revision, takeover: Takeover::Drained } => {
+                pair.within(LAST_CALL, self.seal_for_earlier_release()).await;
+                return Ok(revision);
+            }
+            Phase::Promoted { takeover: Takeover::Independent, .. } => return Err(StandbyError::IndependentCopy),
+            Phase::Promoted { revision, .. } => {
+                pair.persist(LAST_CALL, async || seal::source_of_kontiki(pair, &self.record).await).await?;
                 return Ok(revision);
             }
             Phase::Fencing => self.fence_and_drain().await?,
-            _ => self.has_switched = true, // perhaps by an earlier run
-        }
-        let is_whole = self.record.prefix.is_empty();
-        if self.terms.fences {
-            if pair.role == Role::Standby {
-                self.has_switched = true;
-                switch().await.map_err(StandbyError::Switch)?;
+            _ => {
+                self.has_switched = true; // perhaps by an earlier run
+                if self.terms.fences && is_whole {
+                    self.confirm_earlier_drain().await?;
+                }
             }
-            if is_whole { self.disconnect_clients().await? } else { self.drain_expiries().await? }
+        }
+        if self.terms.fences {
+            let switches_now = pair.role == Role::Standby;
+            self.has_switched |= switches_now;
+            let switch = async { if switches_now { switch().await.map_err(StandbyError::Switch) } else { Ok(()) } };
+            if is_whole {
+                self.hand_over(switch).await?;
+            } else {
+                switch.await?;
+                self.drain_expiries().await?;
+            }
         }
         if pair.role == Role::SourceOfEtcd {
             pair.persist(self.terms.timeout, async || etcd::renew_all(pair).await).await?;
         }
         let bump = if is_whole || !self.terms.fences { 0 } else { PREFIX_BUMP };
         let epoch = self.record.epoch;
-        let applied =
-            pair.persist(PATIENCE, async || pair.apply(epoch, Action::Promote { bump, forced: false }).await).await;
-        match pair.persist(PATIENCE, async || pair.record().await).await? {
-            Record { phase: Phase::Promoted { revision, .. }, .. } => Ok(revision),
+        let promote = Action::Promote { bump, takeover: Takeover::Drained };
+        let applied = pair.persist(PATIENCE, async || pair.apply(epoch, promote.clone()).await).await;
+        let status = pair.persist(PATIENCE, async || pair.status().await).await?;
+        match status.record.ok_or(StandbyError::NotStandby)? {
+            Record { role, phase: Phase::Promoted { revision, .. }, .. } if role == pair.role => Ok(revision),
+            // A follower has already reversed the replication, which it can do only after a promotion.
+            Record { role, peer, .. } if role != pair.role && peer.cluster_id == self.record.peer.cluster_id => {
+                Ok(self.drained_revision.unwrap_or(status.revision))
+            }
             _ => Err(applied.err().unwrap_or(Refusal::Superseded.into())),
         }
     }
@@ -220,8 +265,7 @@ impl<R: Remote> Cutover<'_, R> {
         let timeout = self.terms.timeout;
         // The second limit is for a step that never ends. The first one gives the better message.
         match self.pair.within(timeout.saturating_add(LAST_CALL), self.pair.persist(timeout, step)).await {
-            Some(Err(error)) if error.is_compacted() => Err(StandbyError::TooFarBehind),
-            Some(result) => result,
+            Some(result) => result.map_err(StandbyError::in_cutover),
             None => Err(StandbyError::Timeout(what.to_owned())),
         }
     }
@@ -254,7 +298,15 @@ impl<R: Remote> Cutover<'_, R> {
                 }
             }
         };
-        let mut open = Some(self.in_time("the standby was catching up with the source", catch_up).await?);
+        let mut open = Some(match pair.role {
+            Role::Standby => self.in_time("the standby was catching up with the source", catch_up).await?,
+            // This may take as long as it needs, while it makes progress.
+            Role::SourceOfEtcd => tokio::select! {
+                biased;
+                changes = pair.persist(Duration::MAX, catch_up) => changes.map_err(StandbyError::in_cutover)?,
+                error = self.throttle_source() => return Err(error),
+            },
+        });
 
         if self.terms.fences {
             // This may be the continuation of a cutover whose checks ran long ago.
@@ -280,6 +332,7 @@ impl<R: Remote> Cutover<'_, R> {
         pair.say(format!("the standby has all data of the source, up to revision {revision}"));
         drop(open);
         self.fenced_at = Some(fenced_at);
+        self.drained_revision = Some(revision);
         Ok(())
     }
 
@@ -314,61 +367,6 @@ impl<R: Remote> Cutover<'_, R> {
         if is_same { Ok(()) } else { Err(StandbyError::AccountsChanged) }
     }
 
-    /// Makes sure that no client goes on reading from the source, whose data is about to become stale.
-    async fn disconnect_clients(&self) -> Result<(), StandbyError> {
-        let pair = self.pair;
-        let is_etcd = pair.role == Role::Standby && !pair.source.is_kontiki();
-        if is_etcd {
-            self.until_etcd_is_unused().await?;
-        }
-        let look = async || {
-            let fences = fence::raised(&pair.source).await.map_err(StandbyError::at_source)?;
-            let revision = pair.source_head().await?.revision;
-            if !fences.contains(&Fence::of(self.record.epoch)) || revision != pair.state().await?.revision {
-                return Err(StandbyError::FenceLifted);
-            }
-            if pair.source.is_kontiki() {
-                let fence = Fence::of(self.record.epoch).stopping_reads();
-                fence::set(&pair.source, fence, true).await.map_err(StandbyError::at_source)?;
-            }
-            Ok(())
-        };
-        let looked = match is_etcd {
-            true => pair.within(LAST_LOOK, look()).await,
-            false => pair.within(LAST_CALL, pair.persist(LAST_CALL, look)).await,
-        };
-        match looked {
-            Some(Err(StandbyError::FenceLifted)) => Err(StandbyError::FenceLifted),
-            // The fence is durable, so a source that is down stays fenced.
-            Some(Err(_)) | None if !is_etcd => {
-                pair.warn(
-                    "the source does not respond, so it may serve stale reads later: run this command again then",
-                );
-                Ok(())
-            }
-            _ => Ok(()),
-        }
-    }
-
-    async fn until_etcd_is_unused(&self) -> Result<(), StandbyError> {
-        let pair = self.pair;
-        let began = pair.clock.now();
-        let mut has_told = false;
-        while !self.terms.ignores_clients
-            && let Some(clients) = fence::clients(pair, &pair.source).await
-        {
-            let waited = pair.clock.now() - began;
-            if waited >= self.terms.timeout {
-                return Err(StandbyError::Timeout(format!("waiting for etcd's clients to disconnect ({clients})")));
-            }
-            if waited >= NEARLY_CURRENT && !std::mem::replace(&mut has_told, true) {
-                pair.say(format!("etcd still has clients ({clients}): switch them to the standby, or stop etcd"));
-            }
-            pair.sleep(Duration::from_millis(20)).await;
-        }
-        Ok(())
-    }
-
     /// Leases go on expiring behind the fence of a prefix, and its clients may have seen that until they were switched.
     async fn drain_expiries(&self) -> Result<(), StandbyError> {
         let pair = self.pair;
@@ -383,8 +381,8 @@ impl<R: Remote> Cutover<'_, R> {
         self.in_time("draining the source", drain).await
     }
 
-    /// A Kontiki source that was down at the end of its cutover serves reads when it comes back.
-    async fn stop_reads_late(&self) {
+    /// Release 0.1.3 promoted a standby even if it could not seal its Kontiki source, which then serves stale reads.
+    async fn seal_for_earlier_release(&self) {
         let source = &self.pair.source;
         let fence = Fence::of(self.record.epoch);
         if source.is_kontiki() && fence::raised(source).await.is_ok_and(|fences| fences == [fence]) {
@@ -392,24 +390,6 @@ impl<R: Remote> Cutover<'_, R> {
                 Ok(()) => self.pair.say("the former source no longer serves reads"),
                 Err(error) => self.pair.warn(format!("the former source still serves reads: {error}")),
             }
-        }
-    }
-
-    /// After a forced promotion, the former source accepts writes when it comes back.
-    async fn fence_late(&self) {
-        let pair = self.pair;
-        let raise = async {
-            checks::check_peer(pair, &self.record).await?;
-            fence::check_source_is_primary(pair).await?;
-            if !self.record.prefix.is_empty() {
-                return fence::raise(pair, &self.record).await;
-            }
-            let fence = Fence::of(self.record.epoch).stopping_reads();
-            fence::set(&pair.source, fence, true).await.map_err(StandbyError::at_source)
-        };
-        match raise.await {
-            Ok(()) => pair.say("the former source is fenced now"),
-            Err(error) => pair.warn(format!("the former source has not been fenced: {error}")),
         }
     }
 }
@@ -424,19 +404,22 @@ async fn abort_epoch<R: Remote>(pair: &Pair<R>, epoch: Option<u64>) -> Result<bo
     let mut had_cutover = false;
     let step = async || {
         let record = current_record(pair).await?;
+        if pair.role == Role::SourceOfEtcd && etcd::has_taken_over(&pair.standby).await? {
+            return Err(StandbyError::AlreadyPromoted);
+        }
         match record.phase {
             Phase::Promoted { .. } => return Err(StandbyError::AlreadyPromoted),
             _ if epoch.is_some_and(|epoch| epoch != record.epoch) => return Err(Refusal::Superseded.into()),
             // The request for an earlier fence may have arrived after that cutover was aborted.
             Phase::Copying { .. } | Phase::Following if record.prefix.is_empty() => {
                 if pair.role == Role::Standby {
-                    checks::check_peer(pair, &record).await?; // otherwise, the record is at the source itself
+                    check_peer(pair, &record).await?; // otherwise, the record is at the source itself
                 }
                 return fence::lift(pair, &record).await;
             }
             // Only this run can know that it has revoked the permissions, and not an operator or another standby.
             Phase::Following if epoch.is_some() => {
-                checks::check_peer(pair, &record).await?;
+                check_peer(pair, &record).await?;
                 return fence::lift(pair, &record).await;
             }
             Phase::Copying { .. } | Phase::Following => return Ok(()),
@@ -447,7 +430,7 @@ async fn abort_epoch<R: Remote>(pair: &Pair<R>, epoch: Option<u64>) -> Result<bo
             let has_lost = !error.is_transient() && pair.record().await?.is_promoted();
             return Err(if has_lost { StandbyError::AlreadyPromoted } else { error });
         }
-        checks::check_peer(pair, &record).await?;
+        check_peer(pair, &record).await?;
         fence::lift(pair, &record).await?;
         pair.apply(record.epoch, Action::Resume).await
     };

@@ -30,11 +30,11 @@ pub(in crate::standby) async fn renew_all<R: Remote>(pair: &Pair<R>) -> Result<(
     let elsewhere = async {
         until_unresponsive(pair).await;
         pair.standby.change_member();
-        renew_at_one_member(pair).await
+        renew_at_one_member(&pair.standby).await
     };
     tokio::select! {
         biased;
-        renewed = renew_at_one_member(pair) => renewed,
+        renewed = renew_at_one_member(&pair.standby) => renewed,
         renewed = elsewhere => renewed,
     }
 }
@@ -49,9 +49,9 @@ async fn until_unresponsive<R: Remote>(pair: &Pair<R>) {
     }
 }
 
-async fn renew_at_one_member<R: Remote>(pair: &Pair<R>) -> Result<(), StandbyError> {
-    let ids = pair.standby.lease_ids().await.map_err(StandbyError::at_standby)?;
-    pair.standby.renew(&ids).await.map_err(StandbyError::at_standby)
+pub(super) async fn renew_at_one_member(etcd: &impl Remote) -> Result<(), StandbyError> {
+    let ids = etcd.lease_ids().await.map_err(StandbyError::at_standby)?;
+    etcd.renew(&ids).await.map_err(StandbyError::at_standby)
 }
 
 /// Renews the leases during a cutover, in which no follower need be running. Does nothing for a Kontiki standby.

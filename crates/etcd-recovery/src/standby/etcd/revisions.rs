@@ -31,6 +31,7 @@ pub(in crate::standby) async fn replay<R: Remote>(pair: &Pair<R>, batch: &Replay
         }
         let number = revision.revision;
         let command = command_for(etcd, revision).await.map_err(StandbyError::at_standby)?;
+        pair.etcd_revision_max.set(number);
         let difference = match etcd.write(&command).await {
             Ok(Changed { revision, succeeded: true }) if revision == number => continue,
             // An earlier request for this revision has arrived after all. The caller reads etcd's revision again.

@@ -1,9 +1,11 @@
 #![allow(clippy::unwrap_used)]
 
+use std::collections::BTreeSet;
+
 use kontiki_backups::destination::Memory;
+use kontiki_store::tenants::Limits;
 
 use super::*;
-use crate::names::Branch;
 
 fn tenant(lineage: u64, name: &str, port: u16, admits: &[&str]) -> SavedTenant {
     SavedTenant {

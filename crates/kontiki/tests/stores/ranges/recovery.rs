@@ -1,5 +1,10 @@
 //! `kontiki ranges recover`, in a cluster whose ranges have different fates.
 
+use kontiki_shards::rescue::Step;
+use kontiki_shards::{RangeId, StoreId};
+use kontiki_tikv::Remote;
+use rustix::process::Signal;
+
 use super::{Operated, range_of};
 use crate::support::wait_for;
 
@@ -71,4 +76,57 @@ async fn what_survives_serves_again_and_the_rest_is_named_before() {
     let keys: Vec<_> = keys.split_whitespace().filter(|word| word.trim_matches('"').len() <= 2).collect();
     assert_eq!(keys.concat().replace(['"', '='], ""), "a3bb2b3c3dd3");
     terminal.text(&format!("backup {}", terminal.path("saved").display())).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_interrupted_recovery_finishes_after_the_lost_stores_have_returned() {
+    let mut cluster = Operated::start(5, &[]).await;
+    cluster.terminal.text("balance off").await;
+    cluster.terminal.until("", |state| state["moving"] == 0).await;
+    place(&cluster, "key", [1, 4, 5]).await;
+    let range = RangeId(range_of(&cluster.terminal, "key").await);
+    // A write without store 4 shows that store 1 has it.
+    cluster.kill(4);
+    cluster.terminal.until("put --txn key kept", |_| true).await;
+    cluster.kill(5);
+
+    let remote = Remote::new(std::slice::from_ref(&cluster.stores[0].address), None).unwrap();
+    let replicas = remote.survey(StoreId(1)).await.unwrap().replicas;
+    let (common_term, _) = replicas.iter().find(|replica| replica.descriptor.id == range).unwrap().last;
+    // This is the first step of the command.
+    wait_for(async || {
+        let survey = remote.survey(StoreId(1)).await.map_err(|error| error.to_string())?;
+        let replica = survey.replicas.iter().find(|replica| replica.descriptor.id == range).unwrap();
+        if replica.descriptor.voters == [StoreId(1)] {
+            return Ok(());
+        }
+        let forced = remote.rescue(StoreId(1), &Step::GoOnAlone { range, last: replica.last.1 }).await;
+        Err(format!("{replica:?}: {forced:?}"))
+    })
+    .await;
+    // The returned stores elect a leader of their own before they hear from the survivor.
+    cluster.stores[0].signal(Signal::STOP);
+    for id in [4, 5] {
+        cluster.stores[id - 1].start(&[]);
+    }
+    let returned = Remote::new(std::slice::from_ref(&cluster.stores[4].address), None).unwrap();
+    wait_for(async || {
+        let survey = returned.survey(StoreId(5)).await.map_err(|error| error.to_string())?;
+        let replica = survey.replicas.iter().find(|replica| replica.descriptor.id == range).ok_or("no replica")?;
+        (replica.last.0 > common_term).then_some(()).ok_or(format!("{replica:?}"))
+    })
+    .await;
+    cluster.stores[0].signal(Signal::CONT);
+    let terminal = &cluster.terminal;
+    wait_for(async || {
+        let output = terminal.run("simple", "recover 4 5").await;
+        let answers = futures_util::future::join_all([4, 5].map(|id| remote.survey(StoreId(id)))).await;
+        (output.status.success() && answers.iter().all(Result::is_ok)).then_some(()).ok_or(format!("{output:?}"))
+    })
+    .await;
+
+    assert!(terminal.text("recover 4 5 --accept-loss").await.contains("The cluster is serving again"));
+    assert!(terminal.text("get --txn key").await.contains("kept"));
+    terminal.text("put --txn key new").await;
+    terminal.until("", |state| state["stores"].as_array().unwrap().len() == 5 && state["healthy"] == true).await;
 }

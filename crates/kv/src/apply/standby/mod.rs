@@ -1,25 +1,27 @@
 //! Applies the commands of a standby. `replay.rs` writes the source's revisions, `phases.rs` has the steps of a copy and
-//! of a cutover, and `staging.rs` collects commands that are too large for one log entry.
+//! of a cutover, `transitions.rs` their rules, and `staging.rs` collects commands that are too large for one log entry.
 
 mod phases;
 mod replay;
 mod staging;
 #[cfg(test)]
 mod tests;
+mod transitions;
 
 use std::sync::Arc;
 
 use crate::apply::auth::{self, Proposer};
 use crate::apply::lease;
-use crate::apply::state::{STANDBY_ROW, State};
+use crate::apply::state::{SOURCE_PLACE_ROW, STANDBY_ROW, State, decode_place};
 use crate::error::{Failure, KvError};
 use crate::request::check::LEASE_TTL_MAX;
-use crate::request::standby::{self, Action, Fence, Phase, Record, Refusal, Report, StandbyCommand};
+use crate::request::standby::{self, Action, EncodedPlace, Fence, Phase, Record, Refusal, Report, StandbyCommand};
 use crate::request::{Accounts, Alarm, Command, Event};
 use crate::rows::digest::DigestInput;
 use crate::table::Table;
 
 pub use replay::UNKNOWN_TTL;
+pub use transitions::Candidate;
 
 /// The longest text in a record.
 pub const TEXT_BYTES_MAX: usize = 4 << 10;
@@ -95,24 +97,18 @@ impl State {
         Ok(StandbyOutcome { result, revision: self.revision, events, record: self.standby.clone() })
     }
 
-    /// True if the command of a client or of the leader would make a standby differ from its source, or would raise a
-    /// fence where none belongs.
     pub(crate) fn is_refused_by_standby(&self, command: &Command) -> bool {
-        let Some(record) = &self.standby else { return false };
-        if let Command::Alarm { raise: true, member, alarm: Alarm::Corrupt } = command
-            && let Some(fence) = Fence::read(*member)
-        {
-            // A fence on a standby would stop no writes, because its source accepts them.
-            let is_outdated = record.has_cutover_of(fence) && !fence.is_of(record.epoch);
-            return record.is_standby() || is_outdated;
-        }
-        record.is_standby() && command.changes_data()
+        self.standby.as_ref().is_some_and(|record| record.refuses(command))
     }
 
     /// The fences that cutovers have raised on this store.
     pub(crate) fn fences(&self) -> Vec<Fence> {
         let corrupt = self.alarms.iter().filter(|(alarm, _)| *alarm == Alarm::Corrupt);
         corrupt.filter_map(|(_, member)| Fence::read(*member)).collect()
+    }
+
+    pub(crate) fn source_place(&self) -> Result<Option<EncodedPlace>, KvError> {
+        self.view.get(Table::Cluster, SOURCE_PLACE_ROW)?.map(|row| decode_place(&row)).transpose()
     }
 
     /// True if the store has never had a key, and has no leases, users or roles.
@@ -137,9 +133,7 @@ impl Applying<'_> {
             return Err(Refusal::Superseded.into());
         }
         match &command.action {
-            Action::Begin { role, peer, prefix, revision, next_epoch } => {
-                self.begin(*role, peer, prefix, *revision, *next_epoch)
-            }
+            action @ Action::Begin { .. } => self.begin(action),
             Action::BeginCopy { floor, next_epoch } => self.begin_copy(*floor, *next_epoch),
             Action::FinishCopy => self.finish_copy(),
             Action::Replay(replay) => self.replay(replay),
@@ -147,12 +141,14 @@ impl Applying<'_> {
             Action::Accounts { accounts, mark } => self.replace_accounts(accounts.as_ref(), *mark),
             Action::Compact { revision } => self.compact(*revision),
             Action::Report(report) => self.report(report),
-            Action::BeginCutover { next_epoch } => self.begin_cutover(*next_epoch),
-            Action::Drained => self.change_phase(&[Phase::Fencing, Phase::Drained], Phase::Drained),
-            Action::Abort => self.change_phase(&[Phase::Fencing, Phase::Drained, Phase::Aborting], Phase::Aborting),
-            Action::Resume => self.change_phase(&[Phase::Aborting], Phase::Following),
-            Action::Promote { bump, forced } => self.promote(*bump, *forced),
-            Action::Forget => self.forget(),
+            action @ (Action::BeginCutover { .. }
+            | Action::Drained
+            | Action::Abort
+            | Action::Resume
+            | Action::Settle
+            | Action::Forget) => self.change_phase(action),
+            Action::Promote { bump, takeover } => self.promote(*bump, *takeover),
+            Action::SourcePlace(place) => self.record_source_place(place),
             Action::Stage { offset, bytes } => self.stage(*offset, bytes),
             Action::ApplyStaged { checksum } => {
                 let staged = self.take_staged(*checksum)?;
@@ -202,6 +198,16 @@ impl Applying<'_> {
             auth::replace(self.state, accounts).map_err(|_| Refusal::Malformed)?;
         }
         self.write_record(Some(Record { accounts_mark: Some(mark), ..record }));
+        Ok(())
+    }
+
+    fn record_source_place(&mut self, place: &EncodedPlace) -> Result<(), Stop> {
+        self.phase_of_standby()?;
+        // A request that arrives late must not shorten the record. The encoding begins with the index.
+        let index = |place: &EncodedPlace| place.first_chunk().copied().map(u64::from_le_bytes);
+        if self.state.source_place()?.is_none_or(|known| index(&known) < index(place)) {
+            self.state.write_row(Table::Cluster, SOURCE_PLACE_ROW, Some(place.to_vec().into()));
+        }
         Ok(())
     }
 

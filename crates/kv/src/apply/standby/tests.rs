@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use crate::apply::auth::Proposer;
 use crate::request::standby::{
-    Action, Comparison, Fence, Peer, Phase, Refusal, Replay, Report, Revision, Role, StandbyCommand,
+    Action, Comparison, Fence, Peer, Phase, Refusal, Replay, Report, Revision, Role, StandbyCommand, Takeover,
 };
 use crate::request::{Alarm, Command, KeyRange, KeyValue, PutRequest, RangeRequest};
 use crate::{Kv, Options};
@@ -108,7 +108,7 @@ fn the_holes_of_a_snapshot_count_as_compacted() {
 #[test]
 fn clients_can_write_only_after_a_promotion_that_no_abort_has_preceded() {
     let mut standby = Standby::following();
-    let promote = Action::Promote { bump: 0, forced: false };
+    let promote = Action::Promote { bump: 0, takeover: Takeover::Drained };
     assert_eq!(standby.apply(promote.clone()), Err(Refusal::Superseded));
     for action in [Action::BeginCutover { next_epoch: 2 }, Action::Drained, Action::Abort] {
         standby.apply(action).unwrap();
@@ -129,9 +129,39 @@ fn clients_can_write_only_after_a_promotion_that_no_abort_has_preceded() {
 fn a_forced_promotion_skips_the_revisions_that_clients_may_have_seen() {
     let mut standby = Standby::following();
     standby.apply(replay(1, &[put("a", 2, 2, 1)])).unwrap();
-    standby.apply(Action::Promote { bump: 100, forced: true }).unwrap();
-    assert_eq!(standby.0.reader().standby().unwrap().phase, Phase::Promoted { revision: 102, forced: true });
+    standby.apply(Action::Promote { bump: 100, takeover: Takeover::Forced }).unwrap();
+    assert_eq!(
+        standby.0.reader().standby().unwrap().phase,
+        Phase::Promoted { revision: 102, takeover: Takeover::Forced }
+    );
     assert_eq!((standby.keys_at(3), standby.keys_at(102)), (None, Some(vec![put("a", 2, 2, 1)])));
+}
+
+#[test]
+fn the_takeovers_of_earlier_releases_keep_their_encodings() {
+    use crate::request::standby::encode;
+    assert_eq!([Takeover::Drained, Takeover::Forced].map(|it| encode(&it)), [false, true].map(|it| encode(&it)));
+}
+
+#[test]
+fn a_contested_takeover_stays_in_the_record_until_it_is_settled() {
+    let mut standby = Standby::following();
+    assert_eq!(standby.apply(Action::Settle), Err(Refusal::Superseded));
+    standby.apply(Action::Promote { bump: 0, takeover: Takeover::Contested }).unwrap();
+    assert_eq!(standby.apply(begin(1)), Err(Refusal::Superseded));
+    standby.apply(Action::Settle).unwrap();
+    standby.apply(begin(1)).unwrap();
+}
+
+#[test]
+fn the_place_of_the_source_only_advances_until_the_source_changes() {
+    let mut standby = Standby::following();
+    for byte in [2, 1] {
+        standby.apply(Action::SourcePlace([byte; 16])).unwrap();
+        assert_eq!(standby.0.reader().source_place().unwrap(), Some([2; 16]));
+    }
+    standby.apply(begin(1)).unwrap();
+    assert_eq!(standby.0.reader().source_place().unwrap(), None);
 }
 
 #[test]
@@ -159,7 +189,7 @@ fn the_fence_that_replaced_a_store_cannot_stop_it_again_after_its_return() {
     let mut store = Standby::empty();
     assert!(store.accepts_put());
     assert!(store.accepts_fence(Fence::of(u64::MAX)));
-    let promote = Action::Promote { bump: 0, forced: false };
+    let promote = Action::Promote { bump: 0, takeover: Takeover::Drained };
     // The second `begin` changes the source.
     for action in [begin(2), begin(2), Action::BeginCutover { next_epoch: 2 }, Action::Drained, promote] {
         store.apply(action).unwrap();

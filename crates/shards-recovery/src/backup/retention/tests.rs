@@ -239,3 +239,58 @@ fn every_promised_moment_can_be_restored_after_any_retention() {
     let counts = [straddling_segments, inherited_layers, removed_segments, interrupted_runs];
     assert!(counts.iter().all(|count| *count >= 50), "{coverage:?}");
 }
+
+/// The paths of these files that are left after all but the newest backup have expired.
+fn left_of(backups: &[(Backup, Vec<u8>)], files: impl Fn(&Repository) -> Vec<String>) -> Vec<bool> {
+    let memory = Arc::new(Memory::default());
+    let repository = Repository {
+        host: Host::real(),
+        destination: memory.clone(),
+        cluster: 1,
+        branch: 1,
+        thresholds: Default::default(),
+    };
+    for (backup, manifest) in backups {
+        memory.write(&repository.manifest_path(backup), manifest).unwrap();
+    }
+    let paths = files(&repository);
+    for path in &paths {
+        memory.write(path, b"file").unwrap();
+    }
+    apply(&repository, Retention::newest(1), true).unwrap();
+    paths.iter().map(|path| memory.files.lock().contains_key(path)).collect()
+}
+
+fn hour(number: u64) -> Timestamp {
+    Timestamp::of_millis(number * HOUR_MS)
+}
+
+fn backup(at: u64, base: u64) -> (Backup, Vec<u8>) {
+    (Backup { at: hour(at), base: hour(base), is_scheduled: true }, Manifest::default().encode())
+}
+
+#[test]
+fn files_without_a_manifest_stay_for_a_day_unless_a_later_backup_has_expired() {
+    let layers = |hours: [u64; 2]| move |it: &Repository| hours.map(|at| it.layer_path(hour(at), RangeId(2))).to_vec();
+    assert_eq!(left_of(&[backup(100, 0)], layers([76, 77])), [false, true]);
+    assert_eq!(left_of(&[backup(90, 0), backup(100, 0)], layers([90, 91])), [false, true]);
+    let unfinished = |it: &Repository| [76, 77].map(|at| it.manifest_path(&backup(at, 0).0) + ".part").to_vec();
+    assert_eq!(left_of(&[backup(100, 0)], unfinished), [false, true]);
+}
+
+#[test]
+fn a_backup_that_cannot_be_read_keeps_every_layer_up_to_its_base() {
+    let layers = |it: &Repository| [80, 90].map(|at| it.layer_path(hour(at), RangeId(2))).to_vec();
+    let unreadable = (backup(100, 80).0, b"corrupt".to_vec());
+    assert_eq!(left_of(&[backup(80, 0), backup(90, 80), unreadable], layers), [true, false]);
+    let base = (Backup { is_scheduled: false, ..backup(95, 0).0 }, Manifest::default().encode());
+    let unreadable = (backup(100, 95).0, b"corrupt".to_vec());
+    assert_eq!(left_of(&[backup(90, 0), base, unreadable], layers), [false, false], "its base says what it can need");
+}
+
+#[test]
+fn the_change_log_before_the_oldest_backup_is_removed_when_a_backup_expires() {
+    let files = |it: &Repository| [100, 101].map(|start| it.timeline_path(hour(start))).to_vec();
+    assert_eq!(left_of(&[backup(90, 0), backup(100, 0)], files), [false, true]);
+    assert_eq!(left_of(&[backup(100, 0)], files), [true, true]);
+}

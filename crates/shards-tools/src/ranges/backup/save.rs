@@ -33,6 +33,7 @@ pub async fn save(cluster: &Cluster, path: &Path) -> Result<Answer, Failure> {
     }
     let directory = directory_of(path);
     let part = temporary(path, directory).map_err(failed)?;
+    kontiki_cli::file_kinds::check_replaceable(path)?;
     if is_snapshot(path) || is_live_data(path) {
         let text = format!(
             "refusing to overwrite {}: it is a snapshot of the etcd store or part of a data directory",

@@ -5,7 +5,7 @@
 //! leases and users. An operator replaces members, forces a new cluster, and runs the production code for restores, both as
 //! a drill and to replace the cluster. Disks are rolled back or cloned, and lost members return. The properties:
 //!
-//! - A restore yields a state that the cluster had at the reported time, or it fails.
+//! - A restore yields a state that the cluster had at the reported time, with its users and leases, or it fails.
 //! - A forced recovery keeps everything that its survivor had.
 //! - What is acknowledged after a restore or a recovery is not lost by a later one.
 //! - A copy of the cluster leaves the later backups of its original alone, and only copies begin branches.

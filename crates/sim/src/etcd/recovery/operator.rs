@@ -14,7 +14,7 @@ use kontiki_world::Random;
 
 use super::restore::{Choice, Refusal, Restored, restore};
 use super::subject::Members;
-use super::truth::{SharedTruth, State, Version};
+use super::truth::{SharedTruth, State, Version, accounts};
 use crate::backups::{Backups, run_command};
 use crate::clock::true_time_of_day_ms;
 use crate::cluster::Cluster;
@@ -221,6 +221,11 @@ impl<'c> Operator<'c> {
             return Err(
                 self.violation(EXISTED, format!("{target} is {version:?}, which the cluster has had since {since:?}"))
             );
+        }
+        let found = accounts(&restored.state.users, &restored.state.leases);
+        let turns = self.truth.lock().turns.get(&version).cloned().unwrap_or_default();
+        if restored.has_exact_accounts && !turns.is_empty() && !turns.iter().any(|turn| turn.explains(&found)) {
+            return Err(self.violation(EXISTED, format!("{target} has {found:?} at {version:?}, instead of {turns:?}")));
         }
         if matches!(target, Moment::Time(_)) {
             self.marks.lock().reach("restores: point in time");

@@ -38,6 +38,8 @@ pub struct Restored {
     /// The time of the last saved change. A restore to a later time ends there, and the command says so.
     pub saved_until: u64,
     pub state: State,
+    /// False if the command warns that changes of users and leases may be missing.
+    pub has_exact_accounts: bool,
     pub volumes: Vec<SimDisk>,
 }
 
@@ -86,6 +88,7 @@ pub fn restore(
             base_revision: chain.base.name.revision,
             saved_until: chain.until(),
             state: state.clone(),
+            has_exact_accounts: changes.has_exact_accounts(),
             volumes: Vec::new(),
         });
         if restored.state != state {

@@ -11,7 +11,7 @@ use kontiki_store::{GROUP, Options, Store, StoreMachine, WatchBounds};
 use kontiki_world::Random;
 
 use super::clients;
-use super::truth::{SharedTruth, Version};
+use super::truth::{Accounts, SharedTruth, Turn, Version, accounts};
 use crate::backups::{Backups, host_of};
 use crate::clock::true_time_of_day_ms;
 use crate::etcd::directory::Directory;
@@ -24,14 +24,20 @@ use crate::swarm::Plan;
 /// A quota that the clients reach in a long run.
 const SMALL_QUOTA_BYTES: i64 = 300_000;
 
+struct Recorded {
+    index: u64,
+    version: Version,
+    accounts: Accounts,
+}
+
 pub struct Members {
     seed: u64,
     backups: Backups,
     by_all: bool,
     quota_bytes: i64,
     directory: Directory,
-    /// The last revision of each process that the truth has.
-    recorded: BTreeMap<NodeId, i64>,
+    /// The last state of each process that the truth has.
+    recorded: BTreeMap<NodeId, Recorded>,
     pub truth: SharedTruth,
     /// Members whose machines are gone.
     pub lost: BTreeSet<NodeId>,
@@ -107,10 +113,25 @@ impl Subject for Members {
     fn turned(&mut self, at: Duration, member: NodeId, _: &mut Engine<StoreMachine>) -> Result<(), Violation> {
         let Some(connection) = self.directory.connect(member) else { return Ok(()) };
         let reader = connection.store.reader();
-        let last = reader.revision();
-        let first = self.recorded.insert(member, last).map_or(last, |recorded| recorded + 1);
-        for version in (first..=last).filter_map(|revision| Version::at(&reader, revision).ok()) {
-            self.truth.lock().existed.entry(version).or_insert(true_time_of_day_ms(at));
+        let applied = reader.applied();
+        if self.recorded.get(&member).is_some_and(|recorded| recorded.index == applied.0) {
+            return Ok(());
+        }
+        let (Ok(last), Ok(leases)) = (Version::at(&reader, reader.revision()), reader.leases()) else { return Ok(()) };
+        let after = accounts(&reader.user_names(), &leases);
+        let now = || Recorded { index: applied.0, version: last, accounts: after.clone() };
+        let before = self.recorded.insert(member, now()).unwrap_or_else(now);
+        let between =
+            (before.version.revision + 1..last.revision).filter_map(|revision| Version::at(&reader, revision).ok());
+        let versions: BTreeSet<Version> = between.chain([before.version, last]).collect();
+        let turn = Turn { before: before.accounts, after, entries: applied.0.saturating_sub(before.index) };
+        let mut truth = self.truth.lock();
+        let is_first = truth.reached.insert((applied, last));
+        for version in versions {
+            truth.existed.entry(version).or_insert(true_time_of_day_ms(at));
+            if is_first {
+                truth.turns.entry(version).or_default().push(turn.clone());
+            }
         }
         Ok(())
     }

@@ -48,10 +48,38 @@ impl State {
     }
 }
 
+/// The names of the users and the IDs of the leases.
+pub type Accounts = BTreeSet<String>;
+
+pub fn accounts(users: &[Arc<str>], leases: &[(i64, i64)]) -> Accounts {
+    users.iter().map(ToString::to_string).chain(leases.iter().map(|(id, _)| format!("lease {id}"))).collect()
+}
+
+/// What a member has applied in one turn. The states within a turn cannot be observed.
+#[derive(Clone, Debug)]
+pub struct Turn {
+    pub before: Accounts,
+    pub after: Accounts,
+    pub entries: u64,
+}
+
+impl Turn {
+    /// Whether the member can have had these accounts. It takes two entries to add an account and to remove it again.
+    pub fn explains(&self, found: &Accounts) -> bool {
+        let unseen =
+            found.symmetric_difference(&self.before).filter(|it| found.contains(*it) != self.after.contains(*it));
+        unseen.count() as u64 <= self.entries / 2
+    }
+}
+
 #[derive(Default)]
 pub struct Truth {
     /// With the time of day at which a member first had it.
     pub existed: BTreeMap<Version, u64>,
+    /// The turns in which the first member to get there had each version.
+    pub turns: BTreeMap<Version, Vec<Turn>>,
+    /// The index, the term and the version at the end of each of those turns.
+    pub reached: BTreeSet<((u64, u64), Version)>,
     /// The number of restores and recoveries so far. A reply from before the last one promises nothing.
     pub era: u64,
     /// The keys of the ledger that the cluster must have: those that it began its era with, and those acknowledged since.

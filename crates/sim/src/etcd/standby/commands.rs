@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki_etcd_recovery::standby::cutover::{self, Forced, Terms};
-use kontiki_etcd_recovery::standby::{FollowOptions, HookError, Notice, Pair, StandbyError, follow};
-use kontiki_kv::standby::Role;
+use kontiki_etcd_recovery::standby::{FollowOptions, ForcedEtcd, HookError, Notice, Pair, StandbyError, follow};
+use kontiki_kv::standby::{Role, Takeover};
 use kontiki_world::SeededEntropy;
 use tokio::sync::Notify;
 
@@ -91,8 +91,11 @@ impl Invocation {
         let scenario = &self.environment.scenario;
         let options = FollowOptions {
             prefix: if scenario.has_prefix { PREFIX.into() } else { Bytes::new() },
-            etcd_is_isolated: self.environment.is_etcd_isolated.get(),
+            etcd_is_isolated: self.environment.is_etcd_isolated.get() || self.environment.truth.borrow().is_etcd_forced,
             compare_interval: scenario.compare_interval,
+            // The clients have few keys, and replace them all quickly.
+            assumes_same_source: scenario.is_etcd(self.source),
+            reverses: false,
         };
         follow(&self.connect().await?, &options, self.stop.notified()).await.map(drop)
     }
@@ -120,7 +123,13 @@ impl Invocation {
 
     async fn force(&self) -> Result<(), StandbyError> {
         let standby = self.remote(1 - self.source);
-        let forced = Forced::prepare(&standby).await?;
+        if self.environment.scenario.is_etcd(1 - self.source) {
+            let clock = MemberClock::new(self.environment.timers.clone(), Duration::ZERO);
+            ForcedEtcd::prepare(&standby).await?.promote(&standby, &clock).await?;
+            self.environment.is_etcd_isolated.set(false);
+            return Ok(());
+        }
+        let forced = Forced::prepare(&standby, Takeover::Contested).await?;
         // The fence of a prefix needs the standby's copy of the roles.
         if forced.is_incomplete() && self.environment.scenario.has_prefix {
             return Err(StandbyError::Copying);

@@ -29,7 +29,12 @@ pub fn finish(operator: &mut Operator<'_>) -> Result<(), Violation> {
     if matches!(operator.phase(), Some(Phase::Fencing | Phase::Drained | Phase::Aborting)) && environment.one_in(2) {
         drop(run(operator, Kind::Promote)?);
     }
-    if operator.is_promoted() && !operator.has_turned_around() {
+    if environment.truth.borrow().is_etcd_forced {
+        environment.is_etcd_isolated.set(false);
+        follow_until(operator, "the follower has sealed the source", |environment, source| {
+            !environment.truth.borrow().sides[1 - source].is_successor()
+        })?;
+    } else if operator.is_promoted() && !operator.has_turned_around() {
         must_succeed(operator, Kind::Promote)?;
     }
     if !operator.is_promoted() || operator.turn_around()? {

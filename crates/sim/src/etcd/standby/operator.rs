@@ -77,6 +77,9 @@ impl<'w> Operator<'w> {
             environment.sites.iter().for_each(|site| site.is_partitioned.set(false));
             if !self.is_promoted() {
                 self.act()?;
+            } else if environment.truth.borrow().is_etcd_forced {
+                self.wait(environment.millis(0, 10_000))?;
+                break;
             } else if self.last_result != Some((Kind::Promote, Ok(()))) && !self.has_turned_around() {
                 self.start_doomed(if environment.one_in(4) { Kind::Abort } else { Kind::Promote });
             } else if !self.turn_around()? {
@@ -104,7 +107,12 @@ impl<'w> Operator<'w> {
                 self.kill(is_follower);
                 self.wait(environment.millis(4_000, 15_000))?;
             }
-            34..42 if environment.scenario.may_force && !environment.scenario.is_etcd(1 - self.source) => {
+            roll @ 34..42
+                if environment.scenario.may_force || roll < 38 && environment.scenario.is_etcd(1 - self.source) =>
+            {
+                // The opposite direction cannot be followed after a promotion that has lost writes.
+                let source = self.source;
+                self.kill(|command| command.source != source);
                 environment.sites[self.source].is_partitioned.set(true);
                 self.wait(SOURCE_GONE)?;
                 self.start_doomed(Kind::Force);

@@ -155,7 +155,7 @@ impl SimRemote {
             Response::Status(status) => status.request_bytes_max = scenario.request_bytes_max,
             Response::Page { kvs, more } => *more |= truncate(kvs, scenario.page_items_max),
             Response::Leases { leases, more } => *more |= truncate(leases, 4 * scenario.page_items_max),
-            Response::Apply(_) | Response::Lease(_) | Response::Accounts(_) => {}
+            Response::Apply(_) | Response::Lease(_) | Response::Accounts(_) | Response::Place(_) => {}
         }
     }
 
@@ -210,6 +210,10 @@ impl Remote for SimRemote {
             if matches!(action, Action::ApplyStaged { .. }) {
                 self.environment.reach("standby: command staged");
             }
+        }
+        if let Request::Unseal { member } = request {
+            kind = Kind::Writes;
+            self.say_write(&format!("unseal {member:x}"));
         }
         let request = request.clone();
         let mut response = self.call(kind, async move |store: Store| store.serve_standby(request).await).await?;
@@ -284,6 +288,19 @@ impl Remote for SimRemote {
         Ok(accounts)
     }
 
+    async fn role_names(&self) -> Result<Vec<String>, CallError> {
+        Ok(self.listed_accounts().await?.roles.into_iter().map(|(name, _)| name).collect())
+    }
+
+    async fn is_stopped(&self) -> bool {
+        let site = self.site();
+        !site.is_partitioned.get() && (1..=site.members).all(|member| site.connect(NodeId(member)).is_none())
+    }
+
+    async fn sign_of_life(&self, _: Option<u64>) -> Option<String> {
+        self.head().await.ok().map(|_| format!("{} serves reads", NAMES[self.side]))
+    }
+
     async fn watch(&self, from: i64) -> Result<SimWatch, CallError> {
         self.call(Kind::ReadsOther, async |_: Store| Ok(())).await?;
         let connection = self.site().connect(self.member.get()).ok_or_else(|| call_error(StoreError::Stopped))?;
@@ -318,9 +335,9 @@ impl Remote for SimRemote {
         Activity {
             members: seen.len(),
             unseen,
-            stalled: Vec::new(),
             streams: site.watches.get(),
             requests: site.requests.get(),
+            ..Activity::default()
         }
     }
 }

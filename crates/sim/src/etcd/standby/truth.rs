@@ -8,7 +8,7 @@ use std::collections::btree_map::Entry;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_kv::standby::{Phase, Record, Role};
+use kontiki_kv::standby::{Phase, Record, Role, Takeover};
 use kontiki_kv::{Accounts, KeyValue, KvError, RangeRequest, Reader};
 use kontiki_raft::NodeId;
 
@@ -50,6 +50,11 @@ pub struct SideState {
 }
 
 impl SideState {
+    /// True for an etcd that was promoted by force, until its source has been sealed.
+    pub fn is_successor(&self) -> bool {
+        self.accounts.roles.iter().any(|(name, _)| name.starts_with("kontiki-successor-of-"))
+    }
+
     fn of(reader: &Reader) -> Result<SideState, KvError> {
         Ok(SideState {
             applied: reader.applied().0,
@@ -74,6 +79,8 @@ pub struct Truth {
     marks: SharedMarks,
     pub sides: [SideState; 2],
     pub promotions: Vec<Promotion>,
+    /// The last promotion was that of an etcd, by force.
+    pub is_etcd_forced: bool,
     /// The replicated keys at each revision. One map serves both clusters: a former source that is not fenced as a
     /// whole goes on counting revisions, but its standby then skips far ahead.
     history: BTreeMap<i64, Vec<KeyValue>>,
@@ -94,6 +101,7 @@ impl Truth {
             marks,
             sides: Default::default(),
             promotions: Vec::new(),
+            is_etcd_forced: false,
             history: BTreeMap::new(),
             acknowledged: 0,
             lease_promises: BTreeMap::new(),
@@ -144,6 +152,9 @@ impl Truth {
         if record.as_ref().is_some_and(|record| matches!(record.phase, Phase::Copying { .. })) {
             return Ok(());
         }
+        if self.is_etcd_forced && side != self.primary() {
+            return Ok(());
+        }
         let last = reader.revision();
         let first = (std::mem::replace(&mut observed.revision, last) + 1).max(last - COMPARED_AT_ONCE);
         // A standby with a prefix must have no other keys.
@@ -170,6 +181,14 @@ impl Truth {
 
     fn advance(&mut self, at: Duration, side: usize, state: SideState) -> Result<(), Violation> {
         let earlier = std::mem::replace(&mut self.sides[side], state);
+        if side != self.primary() && self.sides[side].is_successor() {
+            // An etcd uses the numbers of the lost revisions again.
+            let received = self.sides[side].revision;
+            self.history.split_off(&(received + 1));
+            self.promote(at, side, Promotion { received, forced: true })?;
+            self.lease_promises.clear();
+            self.is_etcd_forced = true;
+        }
         if !self.is_detached(side) {
             let has_ended = |id: &&i64| **id >= FIRST_UNIQUE_LEASE && !self.sides[side].leases.contains_key(id);
             earlier.leases.keys().filter(has_ended).try_for_each(|id| self.check_expiry(at, side, *id))?;
@@ -184,7 +203,12 @@ impl Truth {
                 Phase::Following if earlier_phase == Some(Phase::Aborting) => {
                     self.marks.lock().reach("standby: cutover aborted");
                 }
-                Phase::Promoted { forced, .. } => {
+                // An unforced promotion of the etcd has been overtaken by a forced one.
+                Phase::Promoted { .. } if self.is_etcd_forced => {}
+                // The former source has been sealed.
+                Phase::Promoted { .. } if matches!(earlier_phase, Some(Phase::Promoted { .. })) => {}
+                Phase::Promoted { takeover, .. } => {
+                    let forced = takeover != Takeover::Drained;
                     let (promoted, received) = match record.role {
                         Role::Standby => (side, earlier.revision),
                         Role::SourceOfEtcd => (1 - side, self.sides[1 - side].revision),
@@ -246,6 +270,7 @@ impl Truth {
         self.lease_promises = leases.iter().map(|(id, ttl)| (*id, (full_time(ttl), true))).collect();
         self.promotions.push(promotion);
         self.marks.lock().reach(match side {
+            0 if forced && self.scenario.begins_at_etcd => "standby: return to etcd forced",
             _ if forced => "standby: promotion forced",
             _ if self.scenario.has_prefix => "standby: prefix promoted",
             0 if self.scenario.begins_at_etcd => "standby: returned to etcd",

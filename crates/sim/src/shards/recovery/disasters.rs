@@ -37,21 +37,21 @@ const LEAD_MS: u64 = 500;
 /// No command may take longer.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(180);
 
-fn members(site: &Site) -> Vec<StoreId> {
+pub fn members(site: &Site) -> Vec<StoreId> {
     let joined = site.state().joined.clone();
     let lost = site.stores.lock().lost.clone();
     [FOUNDER].into_iter().chain(joined).filter(|store| !lost.contains(store)).collect()
 }
 
-/// One disaster, from the loss of the stores to their replacement.
-pub fn strike(scene: &mut Scene<'_, '_>) -> Result<(), Violation> {
+/// One disaster, from the loss of the stores to their replacement. Returns the stores that were lost at its beginning.
+pub fn strike(scene: &mut Scene<'_, '_>) -> Result<BTreeSet<StoreId>, Violation> {
     let site = scene.driver.site.clone();
     let mut survivors = members(&site);
     // A store that has just joined has nothing from which a cluster could be recovered.
     let running = site.stores.lock().running.clone();
     let has_joined = |id: &StoreId| running.get(id).is_some_and(|(store, _)| store.is_recorded());
     if survivors.len() < 2 || !survivors.iter().all(has_joined) {
-        return Ok(());
+        return Ok(BTreeSet::new());
     }
     let victims = victims::choose(scene, &mut survivors)?;
     scene.truth.lock().upheavals += 1;
@@ -88,7 +88,8 @@ pub fn strike(scene: &mut Scene<'_, '_>) -> Result<(), Violation> {
         scene.pass(500, 3_000)?;
     }
     check_losses(scene, &losses, &healthy, &applied)?;
-    add_stores(scene)
+    add_stores(scene)?;
+    Ok(victims)
 }
 
 fn lose(scene: &mut Scene<'_, '_>, victims: &BTreeSet<StoreId>) -> Result<(), Violation> {
@@ -195,8 +196,8 @@ async fn recover(
         }
         forecast?;
         let recovery = Recovery { host, client: &worker.client, stores: &stores, known, lost: &lost };
-        recovery.carry_out(losses).await?;
-        return recovery.retire().await.map(drop);
+        let still_lost = recovery.carry_out(losses).await?;
+        return recovery.retire(&still_lost).await.map(drop);
     }
     unreachable!("a store survives")
 }
@@ -257,7 +258,7 @@ fn check_losses(
     check_ledger(scene)?;
     for range in healthy {
         let concerns = |loss: &&Loss| match loss {
-            Loss::LatestWrites { range: forced, .. } => *forced == range.id,
+            Loss::LatestWrites { range: forced, .. } | Loss::Rival { range: forced, .. } => *forced == range.id,
             Loss::Keys(span) => span.intersect(&range.span).is_some(),
             Loss::Decisions { .. } | Loss::Outdated { .. } => false,
         };

@@ -52,6 +52,19 @@ fn own_catalog(repository: &Repository, client: &Client) -> Result<Catalog, Back
     Catalog::read(&branches.find_own()?.map_or_else(|| branches.unused(), Ok)?)
 }
 
+/// The branch that the cluster continues. `None` if there is none, or if the cluster does not say in time.
+pub fn own_branch(scene: &mut Scene<'_, '_>) -> Result<Option<u32>, Violation> {
+    let storage = scene.storage.copy();
+    let (_, found) = scene.terminal.run(move |host, worker| {
+        let repository = repository(host, &worker, &storage);
+        let own =
+            Branches { repository: &repository, client: &worker.client, author: Author::Command }.find_own().ok()??;
+        Some(own.branch)
+    });
+    let until = scene.driver.cluster.now() + Duration::from_secs(5);
+    Ok(scene.driver.wait(found, until)?.flatten())
+}
+
 fn target(host: &Host, worker: &Worker) -> Target {
     Target { host: host.clone(), client: worker.client.clone(), name: None, observer: Arc::new(Silent) }
 }
@@ -85,7 +98,12 @@ fn drill(repository: &Repository, worker: &mut Worker, truth: &SharedTruth) -> R
         }
         return Ok(());
     }
+    let copies = truth.lock().copies;
     let catalog = own_catalog(repository, &worker.client)?;
+    // A copy of the cluster may have taken over the directory before it was listed.
+    if truth.lock().copies != copies {
+        return Ok(());
+    }
     let mut moments: Vec<Timestamp> = truth.lock().snapshots.keys().rev().take(30).copied().collect();
     // The rows of a backup include versions from just after its timestamp, which a later moment would need anyway.
     if let Some(newest) = catalog.backups.last().filter(|_| worker.random.one_in(3))
@@ -208,12 +226,21 @@ pub fn restore_last_state(scene: &mut Scene<'_, '_>) -> Result<(), Violation> {
 pub fn restore_earlier_state(scene: &mut Scene<'_, '_>) -> Result<(), Violation> {
     // Retention must not remove the moment before it is restored.
     let snapshot = scene.storage.copy();
-    let (_, catalog) = scene.terminal.run({
+    let read_catalog = |scene: &mut Scene<'_, '_>| {
         let storage = snapshot.clone();
-        move |host, worker| own_catalog(&repository(host, &worker, &storage), &worker.client)
-    });
-    let until = scene.driver.cluster.now() + RECOVERY;
-    let Some(Ok(catalog)) = scene.driver.wait(catalog, until)? else {
+        let (_, catalog) =
+            scene.terminal.run(move |host, worker| own_catalog(&repository(host, &worker, &storage), &worker.client));
+        let until = scene.driver.cluster.now() + RECOVERY;
+        scene.driver.wait(catalog, until).map(|catalog| catalog?.ok())
+    };
+    let mut catalog = read_catalog(scene)?;
+    // Only placement knows the cluster's own branch, and a fault may have taken its quorum.
+    if catalog.is_none() {
+        scene.heal()?;
+        scene.pass(2_000, 3_000)?;
+        catalog = read_catalog(scene)?;
+    }
+    let Some(catalog) = catalog else {
         return Err(scene.driver.violation(RESTORE, "a destination without faults cannot be listed".to_owned()));
     };
     let windows = catalog.windows();

@@ -10,9 +10,11 @@
 //! - What is acknowledged after a recovery is lost neither by a later recovery nor by a restore.
 //! - A deleted keyspace keeps its data, also in backups, until its grace period expires. Then the data is removed ([`deletions`]).
 //! - A copy that reports success has the keys of its snapshot, whatever earlier copies have left behind ([`copies`]).
+//! - A clone, lost stores that return and rolled-back disks neither mix their files with the original's nor remove them ([`clones`]).
 //! - When the faults have ended, backups and feeds catch up by themselves.
 
 mod clients;
+mod clones;
 mod copies;
 mod deletions;
 mod disasters;
@@ -25,8 +27,11 @@ mod victims;
 
 use std::time::Duration;
 
+use kontiki_shards::StoreId;
 use kontiki_world::Random;
+use tokio::sync::oneshot;
 
+use self::clones::Image;
 use self::scene::{FIRST_CLIENT, Scene, Terminal};
 use self::truth::SharedTruth;
 use super::clients::worker::Worker;
@@ -91,9 +96,25 @@ fn play(scene: &mut Scene<'_, '_>, faults_one_in: u64) -> Result<(), Violation> 
     running.push(drills::start(scene));
     scene.storage.set_faults(faults_one_in);
 
+    let mut for_rollback = None;
     while scene.driver.cluster.now() < scene.driver.cluster.plan().duration {
-        scene.pass(8_000, 25_000)?;
-        disasters::strike(scene)?;
+        scene.pass(6_000, 15_000)?;
+        let image = Image::take(scene, &disasters::members(&site));
+        // An original that has written nothing since loses its directory to the clone.
+        let longest = if scene.random.one_in(3) { 100 } else { 10_000 };
+        scene.pass(0, longest)?;
+        match (image, scene.random.below(6)) {
+            (Some(image), 0) => clones::run(scene, image, "recovery: cluster cloned", |_, _| Ok(()))?,
+            (Some(image), 1) => for_rollback = Some(image),
+            _ => {}
+        }
+        let victims: Vec<StoreId> = disasters::strike(scene)?.into_iter().collect();
+        // Fewer stores have no quorum.
+        if let Some(image) =
+            (victims.len() > 1 && scene.random.one_in(2)).then(|| Image::take(scene, &victims)).flatten()
+        {
+            clones::run(scene, image, "recovery: lost stores returned", |_, _| Ok(()))?;
+        }
     }
     drills::restore_earlier_state(scene)?;
     scene.heal()?;
@@ -102,7 +123,14 @@ fn play(scene: &mut Scene<'_, '_>, faults_one_in: u64) -> Result<(), Violation> 
     scene.storage.set_down(true);
     scene.pass(1_000, 8_000)?;
     scene.storage.set_down(false);
-    site.state().rests = true;
+    finish(scene, running)?;
+    deletions::check_removed(scene)?;
+    for_rollback.map_or(Ok(()), |image| clones::run(scene, image, "recovery: disks rolled back", finish))
+}
+
+/// Lets the clients end their work, and checks that the backups reach the last state.
+fn finish(scene: &mut Scene<'_, '_>, running: Vec<oneshot::Receiver<()>>) -> Result<(), Violation> {
+    scene.driver.site.state().rests = true;
     let until = scene.driver.cluster.now() + RECOVERY;
     for (place, client) in running.into_iter().enumerate() {
         if scene.driver.wait(client, until)?.is_none() {
@@ -110,6 +138,5 @@ fn play(scene: &mut Scene<'_, '_>, faults_one_in: u64) -> Result<(), Violation> 
         }
     }
     clients::check_ledger(scene)?;
-    drills::restore_last_state(scene)?;
-    deletions::check_removed(scene)
+    drills::restore_last_state(scene)
 }

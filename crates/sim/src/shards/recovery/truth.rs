@@ -26,6 +26,8 @@ pub struct Truth {
     pub upheavals: u64,
     /// What has gone back during the present disaster.
     pub setbacks: Vec<Setback>,
+    /// The number of times that another cluster with the same past has run.
+    pub copies: u64,
     pub keyspaces: Vec<Keyspace>,
 }
 

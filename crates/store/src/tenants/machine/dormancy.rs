@@ -36,6 +36,8 @@ impl TenantMachine {
         (shared.replica.revision, shared.replica.bytes, shared.replica.is_full) =
             (note.revision, note.bytes, note.is_full);
         shared.replica.configuration = Arc::clone(&note.meta.configuration);
+        shared.replica.last_command = note.meta.position.index.0;
+        shared.replica.saved_place = note.place;
         TenantMachine {
             slot: Arc::clone(slot),
             active,
@@ -290,6 +292,7 @@ impl TenantMachine {
             place: open.machine.history().place(),
         };
         drop(reader);
+        self.slot.shared().replica.saved_place = self.note.place;
         let (slot, generation, note) = (Arc::clone(&self.slot), self.generation, self.note.clone());
         // Until the store is dropped here, under the lock, no worker can open the state. So no note is written after that.
         self.slot.site.work(Urgency::Now, move || {

@@ -113,8 +113,8 @@ fn events_of_a_slow_client_are_joined_up_to_a_limit() {
     mixed.push_progress(3);
     push(&mixed, 1, 4, 10);
     mixed.push_progress(4);
-    mixed.push_resume(2, 5, filter());
-    mixed.push_resume(1, 5, filter());
+    mixed.push_resume(2, 5, filter(), None);
+    mixed.push_resume(1, 5, filter(), None);
     mixed.forget(1);
     push(&mixed, 1, 6, 10);
     let expected = [
@@ -156,7 +156,7 @@ async fn a_queue_wakes_its_stream_for_notices_and_before_it_overflows() {
     }
     queue.push_progress(1);
     assert!(is_woken());
-    queue.push_resume(1, 1, filter());
+    queue.push_resume(1, 1, filter(), None);
     assert!(is_woken());
 }
 

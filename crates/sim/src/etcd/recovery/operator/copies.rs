@@ -29,7 +29,8 @@ pub(super) struct Site {
 /// A copy from which the cluster has moved on.
 struct Fork {
     site: Site,
-    lineage: u64,
+    /// Right after a bootstrap or a restore, the members can have different names for their lineage.
+    lineages: BTreeSet<u64>,
     revision: i64,
     /// How long the cluster has run since.
     age: Duration,
@@ -66,8 +67,11 @@ impl Operator<'_> {
 
     fn fork(&mut self) -> Result<Option<Fork>, Violation> {
         let (members, serving) = (self.remaining(), self.serving());
-        let lineage = serving.first().and_then(|(_, store)| store.history()).filter(|_| serving.len() == members.len());
-        let Some(lineage) = lineage.map(|lineage| lineage.get()) else { return Ok(None) };
+        let names = serving.iter().filter_map(|(_, store)| store.history());
+        let lineages: BTreeSet<u64> = names.map(|lineage| lineage.get()).collect();
+        if lineages.is_empty() || serving.len() != members.len() {
+            return Ok(None);
+        }
         // Without timelines, a copy is recognized only as far as earlier releases could.
         if serving.iter().any(|(_, store)| store.timelines().place().is_none()) {
             return Ok(None);
@@ -77,15 +81,17 @@ impl Operator<'_> {
         let Some(site) = self.copy_disks(&members) else { return Ok(None) };
         let age = Dice(&mut self.random).millis(1_000, 20_000);
         self.cluster.run_for(age)?;
-        Ok(Some(Fork { site, lineage, revision, age }))
+        Ok(Some(Fork { site, lineages, revision, age }))
     }
 
-    fn start_copy(&mut self, Fork { site, lineage, revision, age }: Fork) -> Result<(), Violation> {
+    fn start_copy(&mut self, Fork { site, lineages, revision, age }: Fork) -> Result<(), Violation> {
         // During an outage the copy can pass the saved revisions and compact them, so that no content is left to compare.
         self.backups.storage.set_down(true);
         self.switch_to(site)?;
-        self.copied.insert(lineage);
-        self.note_abandoned(lineage, revision + UNAPPLIED_MAX)?;
+        for lineage in lineages {
+            self.copied.insert(lineage);
+            self.note_abandoned(lineage, revision + UNAPPLIED_MAX)?;
+        }
         self.cluster.run_for(age * self.random.below(4) as u32)?;
         self.backups.storage.set_down(false);
         Ok(())

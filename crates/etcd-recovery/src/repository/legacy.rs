@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::names::{BackupName, SegmentName, Timeline};
 
 /// The name of the list.
-pub const FILE: &str = "inherited.json";
+pub const INHERITED: &str = "inherited.json";
 const FORMAT: u32 = 1;
 
 /// The files that lead to a lineage's state.

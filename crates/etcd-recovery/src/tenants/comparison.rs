@@ -1,0 +1,259 @@
+//! Makes sure that a member adds no file to a branch that has another cluster's changes of *any* tenant.
+//!
+//! A tenant's heads protect only its own directory. A copy that has never seen the original's last change of one tenant could
+//! still continue the others, and a restore of the whole cluster would combine the two. But a copy has to be started. So before
+//! its first file, each process takes over the [cluster's branch](super::cluster_branch), which stops an original that still
+//! runs, and then compares every tenant with its directory. If one differs, the whole cluster moves to a new branch.
+//!
+//! A member that joins a running cluster need not compare anything. It finds settings from the tenant directory's present
+//! timeline, which only a member that has the result can have saved.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use kontiki_backups::heads::Ownership;
+use kontiki_code_size::CollectTree;
+use kontiki_history::History;
+use kontiki_store::tenants::{Host, Record, State};
+use kontiki_sync::Mutex;
+
+use super::cluster_branch::Cluster;
+use super::directories::Directories;
+use super::member::Member;
+use super::settings::SavedSettings;
+use super::settings_saving::{self, Written};
+use crate::bug::{self, planted};
+use crate::error::BackupError;
+use crate::repository::Repository;
+
+/// A tenant that cannot be compared for this long counts as different, so that it does not stop the backups of all others.
+const UNAVAILABLE_MAX: Duration = Duration::from_secs(20);
+/// That also takes this many failures, so that two of them around an outage are not enough.
+const FAILURES_MIN: u32 = 3;
+/// Failures with a longer time between them are unrelated. No thread pauses for this long.
+const FAILURE_GAP_MAX: Duration = Duration::from_secs(60);
+
+/// How far a process has come. All threads that wait for the result share the work.
+#[derive(Default)]
+pub struct Comparison(Mutex<Progress>);
+
+#[derive(Default)]
+struct Progress {
+    is_done: bool,
+    /// The default tenant has left the tenants' branch, so it does not wait for the result.
+    is_default_apart: bool,
+    /// The tenant directory has had a new timeline since the process started, so its history is not that of an original.
+    has_own_timeline: bool,
+    /// The tenants that remain. `None` before the takeover.
+    pending: Option<BTreeSet<u64>>,
+    /// The tenant that a thread has taken last.
+    last: u64,
+    /// The tenants that were not served when it was their turn.
+    skipped: BTreeSet<u64>,
+    /// The tenants that cannot be opened or listed.
+    failing: BTreeMap<u64, Failures>,
+}
+
+#[derive(Clone, Copy)]
+struct Failures {
+    first: Duration,
+    last: Duration,
+    count: u32,
+}
+
+impl Progress {
+    fn next(&mut self) -> Option<u64> {
+        let pending = self.pending.as_ref()?;
+        let failing = self.failing.keys().find(|id| pending.contains(id));
+        let later = pending.range(self.last.saturating_add(1)..).next();
+        self.last = *failing.or(later).or(pending.first())?;
+        Some(self.last)
+    }
+
+    /// Counts a failure. Returns true if the tenant has been unavailable for too long.
+    fn fail(&mut self, id: u64, now: Duration) -> bool {
+        let earlier = self.failing.get(&id).filter(|earlier| now < earlier.last + FAILURE_GAP_MAX);
+        let (first, count) = earlier.map_or((now, 1), |earlier| (earlier.first, earlier.count.saturating_add(1)));
+        self.failing.insert(id, Failures { first, last: now, count });
+        count >= FAILURES_MIN && now >= first + UNAVAILABLE_MAX
+    }
+}
+
+impl Comparison {
+    pub fn is_done(&self) -> bool {
+        self.0.lock().is_done || planted(bug::TENANTS_NOT_COMPARED)
+    }
+
+    /// Returns when the member may add files. The cluster may be in a new branch by then.
+    pub fn finish(&self, member: &dyn Member, host: &Arc<Host>) -> Result<(), BackupError> {
+        while !self.is_done() {
+            // Without a lineage, the files have no branch.
+            let Some(cluster) = Cluster::own(member, host) else { return Ok(()) };
+            if !self.join(member, host)? && !self.attempt(&cluster)? {
+                cluster.leave()?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The same for a file in this directory of the default tenant. An unavailable tenant directory must not stop those files,
+    /// so the default tenant then leaves the branch that the tenants are in.
+    pub fn finish_for_default(
+        &self,
+        member: &dyn Member,
+        host: &Arc<Host>,
+        directory: &Repository,
+    ) -> Result<(), BackupError> {
+        let is_apart = self.0.lock().is_default_apart;
+        let Some(cluster) = Cluster::own(member, host).filter(|_| !is_apart) else { return Ok(()) };
+        let replica = host.directory_replica();
+        let is_lost = replica.is_repairing && replica.trouble.is_some();
+        if !is_lost {
+            match self.finish(member, host) {
+                Err(BackupError::Source(_)) if self.gives_up_on(&cluster, Host::SETTINGS_ID) => {}
+                finished => return finished,
+            }
+        }
+        tracing::warn!("the tenant directory is unavailable; continuing the default tenant's backups in a new branch");
+        cluster.seal_if_named(directory)?;
+        self.0.lock().is_default_apart = true;
+        Ok(())
+    }
+
+    /// False if the cluster must leave its branch, or has left it meanwhile.
+    fn attempt(&self, cluster: &Cluster<'_>) -> Result<bool, BackupError> {
+        let Cluster { member, host, .. } = *cluster;
+        let served = || host.records().iter().filter(|it| it.state == State::Serving).map(|it| it.id).collect_set();
+        let is_own = !cluster.is_lost()?
+            && cluster.take_over()?
+            && self.compare_all(cluster)?
+            && settings_saving::save_deletions(cluster, &|cluster, served, saved| {
+                self.compare_undeleted(cluster, served, saved)
+            })?
+            && self.compare_undeleted(cluster, &served(), &SavedSettings::default())?
+            && Cluster::own(member, host).is_some_and(|now| now.branch == cluster.branch);
+        self.0.lock().is_done |= is_own;
+        Ok(is_own)
+    }
+
+    /// See [`settings_saving::save`]. Only a member that has the result may call this.
+    pub(super) fn save_settings(
+        &self,
+        member: &dyn Member,
+        host: &Arc<Host>,
+        has_taken_over: bool,
+    ) -> Result<Option<Written>, BackupError> {
+        settings_saving::save(member, host, has_taken_over, &|cluster, served, saved| {
+            self.compare_undeleted(cluster, served, saved)
+        })
+    }
+
+    /// Adopts the result of a member that has saved the settings in the present timeline. False if there is none yet.
+    pub fn join(&self, member: &dyn Member, host: &Arc<Host>) -> Result<bool, BackupError> {
+        let process = member.process();
+        if !self.0.lock().has_own_timeline {
+            if !process.wait(host.begin_directory_timeline())?? {
+                return Ok(false);
+            }
+            self.0.lock().has_own_timeline = true;
+        }
+        let Some(cluster) = Cluster::own(member, host) else { return Ok(false) };
+        let present = host.directory_timeline();
+        let has_joined = present.is_some() && cluster.settings().newest_timeline()? == present;
+        let mut progress = self.0.lock();
+        if has_joined && !std::mem::replace(&mut progress.is_done, true) {
+            progress.pending = Some(BTreeSet::new());
+        }
+        Ok(has_joined)
+    }
+
+    /// False if the cluster is not known to descend from the directory of some tenant.
+    fn compare_all(&self, cluster: &Cluster<'_>) -> Result<bool, BackupError> {
+        let all = cluster.host.records().iter().map(|record| record.id).collect_set();
+        self.0.lock().pending.get_or_insert(all);
+        loop {
+            let Some(id) = self.0.lock().next() else { return Ok(true) };
+            let served = cluster.host.record(id).filter(|record| record.state == State::Serving);
+            if !served.as_ref().map_or(Ok(true), |record| self.compare(cluster, record))? {
+                return Ok(false);
+            }
+            let mut progress = self.0.lock();
+            progress.skipped.extend(served.is_none().then_some(id));
+            progress.pending.get_or_insert_default().remove(&id);
+        }
+    }
+
+    /// The same for those of the `served` tenants that were deleted during that comparison, or in the `saved` settings.
+    fn compare_undeleted(
+        &self,
+        cluster: &Cluster<'_>,
+        served: &BTreeSet<u64>,
+        saved: &SavedSettings,
+    ) -> Result<bool, BackupError> {
+        let mut deleted = self.0.lock().skipped.clone();
+        deleted.extend(saved.tenants.iter().filter(|tenant| tenant.deleted_ms.is_some()).map(|tenant| tenant.id));
+        for record in deleted.intersection(served).filter_map(|id| cluster.host.record(*id)) {
+            if !self.compare(cluster, &record)? {
+                return Ok(false);
+            }
+            self.0.lock().skipped.remove(&record.id);
+        }
+        Ok(true)
+    }
+
+    fn compare(&self, cluster: &Cluster<'_>, record: &Arc<Record>) -> Result<bool, BackupError> {
+        let Cluster { member, host, .. } = *cluster;
+        if !host.backup_tokens(record.id).belongs_to(cluster.branch) {
+            return Ok(true);
+        }
+        let cause = match descends(&Directories { member, host, record }) {
+            Ok(descends) => {
+                self.0.lock().failing.remove(&record.id);
+                return Ok(descends);
+            }
+            Err(cause @ BackupError::Interrupted(_)) => return Err(cause),
+            Err(cause) => Box::new(cause),
+        };
+        let problem = BackupError::NotCompared { name: record.name.clone(), cause };
+        if !self.gives_up_on(cluster, record.id) {
+            return Err(problem);
+        }
+        tracing::warn!(%problem, "treating the tenant's backups as those of another cluster");
+        Ok(false)
+    }
+
+    /// Counts a failure to read a tenant or the tenant directory, unless the member is still waiting for its data.
+    fn gives_up_on(&self, cluster: &Cluster<'_>, id: u64) -> bool {
+        let replica = cluster.host.replica(id);
+        let awaits_data = replica.is_repairing || replica.configuration.voters.is_empty();
+        (!awaits_data || replica.trouble.is_some()) && self.0.lock().fail(id, cluster.member.process().now())
+    }
+}
+
+/// Whether a tenant descends from its directory's heads. A dormant one is opened only if they are from another timeline.
+fn descends(directories: &Directories<'_>) -> Result<bool, BackupError> {
+    let Directories { member, host, record } = *directories;
+    let repository = directories.current();
+    let known = host.replica(record.id).saved_place.map(History::ending_at).unwrap_or_default();
+    if known.descends_from(&repository.heads().last_places()?) {
+        return Ok(true);
+    }
+    let open = member.process().wait(host.visit(Arc::clone(record)))??;
+    Ok(repository.heads().ownership(&directories.state(open.store(), None))? != Ownership::Foreign)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_repeated_failures_over_a_long_time_end_the_wait_for_a_tenant() {
+        let gives_up = |times: &[u64]| {
+            let mut progress = Progress::default();
+            times.iter().map(|time| progress.fail(1, Duration::from_secs(*time))).fold(false, |_, last| last)
+        };
+        assert!(gives_up(&[0, 1, 20]));
+        assert!(!gives_up(&[0, 1, 2, 19]) && !gives_up(&[0, 50]) && !gives_up(&[0, 1, 2, 3_600]));
+    }
+}

@@ -1,0 +1,240 @@
+//! Other clusters with the same past write to the backup destination: a clone, the members that a forced recovery has left
+//! behind, and at the end of a run the cluster itself on rolled-back disks.
+//!
+//! Each is a simulated cluster of its own, with its own clients and checks. The time of the original stands still meanwhile.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use kontiki_etcd_recovery::tenants::directory;
+use kontiki_raft::NodeId;
+use kontiki_store::tenants::{ClusterBranch, Host, Roster, State};
+use kontiki_world::{Random, SimDisk};
+
+use super::clients::written_value;
+use super::subject::Tenants;
+use super::world::{Elsewhere, World};
+use crate::cluster::Cluster;
+use crate::level_records::LevelRecords;
+use crate::marks::SharedMarks;
+use crate::observation::Violation;
+use crate::random::{purpose, stream};
+use crate::script::{Action, Script, Target};
+use crate::subject::Subject as _;
+use crate::swarm::{Dice, Plan};
+
+const KEEPS_BACKUP: &str = "no branch loses its last backup";
+const ONE_WRITER: &str = "a branch has the tenants of one cluster";
+
+/// Lets a moment pass in a cluster, and checks it.
+type Step = fn(&mut Cluster<Tenants>) -> Result<(), Violation>;
+
+/// The disks of the members at one moment.
+pub struct Image {
+    disks: Vec<(NodeId, SimDisk)>,
+    roster: Roster,
+    levels: LevelRecords,
+    recoveries: u64,
+    /// What clients had tried to write by then.
+    common: Elsewhere,
+}
+
+fn writes_of(world: &World) -> Elsewhere {
+    let values = world.history.iter().cloned().filter_map(written_value).chain(world.values_before_force.clone());
+    Elsewhere { values: values.collect(), roles: world.roles.keys().cloned().collect() }
+}
+
+impl Image {
+    /// `None` while a member has no power. The member that may be corrupt or wiped is left out.
+    pub fn take(cluster: &Cluster<Tenants>) -> Option<Image> {
+        let subject = cluster.subject();
+        let roster = subject.world().roster.borrow().clone();
+        let members =
+            roster.configuration.voters.iter().filter(|id| **id != subject.victim && !subject.stays_down(**id));
+        let copy = |id: &NodeId| Some((*id, cluster.disk(*id)?.copy(cluster.plan().seed ^ id.0).ok()?));
+        let disks = members.map(copy).collect::<Option<_>>()?;
+        let world = subject.world();
+        Some(Image {
+            disks,
+            roster,
+            levels: subject.levels.copy(),
+            recoveries: world.recoveries,
+            common: writes_of(&world),
+        })
+    }
+}
+
+/// The copies of one run.
+pub struct Copies {
+    random: Random,
+    /// When the disks are next copied.
+    copies_at: Option<Duration>,
+    /// These start at some time, and each reaches a mark then.
+    waiting: Vec<(Duration, Image, &'static str)>,
+    for_rollback: Option<Image>,
+}
+
+impl Copies {
+    pub fn new(plan: &Plan, has_backups: bool) -> Copies {
+        let mut random = stream(plan.seed, purpose::PLAN, 3);
+        let mut dice = Dice(&mut random);
+        let copies_at = (has_backups && dice.percent(70)).then(|| plan.duration / 100 * dice.between(20, 80) as u32);
+        Copies { random, copies_at, waiting: Vec::new(), for_rollback: None }
+    }
+
+    fn soon(&mut self, cluster: &Cluster<Tenants>) -> Duration {
+        let longest = if self.random.one_in(3) { 500 } else { 15_000 };
+        cluster.now() + Dice(&mut self.random).millis(0, longest)
+    }
+
+    /// `before` is from the moment at which the quorum was lost.
+    pub fn keep_lost_members(&mut self, cluster: &Cluster<Tenants>, before: Option<Image>) {
+        let Some(mut image) = before else { return };
+        image.disks.retain(|(id, _)| cluster.subject().world().is_removed(*id));
+        // The member that was left out completes their quorum, unless it has lost its disk.
+        let victim = cluster.subject().victim;
+        if image.roster.configuration.is_voter(victim) && cluster.subject().world().wiped.is_none() {
+            let seed = self.random.next_u64();
+            image.disks.extend(cluster.disk(victim).and_then(|disk| disk.copy(seed).ok()).map(|disk| (victim, disk)));
+        }
+        let at = self.soon(cluster);
+        self.waiting.push((at, image, "tenant restores: lost members returned"));
+    }
+
+    /// Does what is due.
+    pub fn act(&mut self, cluster: &mut Cluster<Tenants>, step: Step) -> Result<(), Violation> {
+        if self.copies_at.is_some_and(|at| cluster.now() >= at)
+            && let Some(image) = Image::take(cluster)
+        {
+            self.copies_at = None;
+            if self.random.one_in(3) {
+                self.for_rollback = Some(image);
+            } else {
+                let at = self.soon(cluster);
+                self.waiting.push((at, image, "tenant restores: cluster cloned"));
+            }
+        }
+        let Some(due) = self.waiting.iter().position(|(at, ..)| cluster.now() >= *at) else { return Ok(()) };
+        let (_, image, mark) = self.waiting.swap_remove(due);
+        cluster.subject().world().marks.lock().reach(mark);
+        self.run(cluster, image, step, |_| Ok(()))
+    }
+
+    /// Replaces the cluster with an earlier image of it, if one was kept for that. `finish` ends the work of that one.
+    pub fn roll_back(
+        &mut self,
+        cluster: &mut Cluster<Tenants>,
+        step: Step,
+        finish: impl FnOnce(&mut Cluster<Tenants>) -> Result<(), Violation>,
+    ) -> Result<(), Violation> {
+        // Another corrupt member could leave the image without a quorum.
+        let is_sound = cluster.plan().damageable.len() <= 1;
+        let Some(image) = self.for_rollback.take().filter(|_| is_sound) else { return Ok(()) };
+        cluster.subject().world().marks.lock().reach("tenant restores: disks rolled back");
+        self.run(cluster, image, step, finish)
+    }
+
+    fn run(
+        &mut self,
+        original: &mut Cluster<Tenants>,
+        image: Image,
+        step: Step,
+        finish: impl FnOnce(&mut Cluster<Tenants>) -> Result<(), Violation>,
+    ) -> Result<(), Violation> {
+        let Some(backups) = original.subject().world().backups.clone() else { return Ok(()) };
+        let before: BTreeSet<String> = backups.storage.files.files().keys().cloned().collect();
+        let mut copy = self.start(original, image)?;
+        let until = copy.now() + Dice(&mut self.random).millis(2_000, 25_000);
+        let mut work = || {
+            while copy.now() < until {
+                step(&mut copy)?;
+            }
+            Ok(())
+        };
+        let outcome = work().and_then(|()| finish(&mut copy));
+        let (theirs, quotas, branches, unmixed) = {
+            let world = copy.subject().world();
+            let branches: Vec<ClusterBranch> = world.hosts().map(|(_, host)| branch_of(&world, host)).collect();
+            let mut writes = writes_of(&world);
+            writes.values.retain(|value| !world.values_before_force.contains(value));
+            let unmixed = super::branches::have_one_writer(&world, &writes.values);
+            (writes, world.quotas.clone(), branches, unmixed)
+        };
+        copy.drop_tasks();
+        outcome.map_err(|violation| Violation {
+            what: format!("in a copy of the cluster, {}", violation.what),
+            ..violation
+        })?;
+
+        unmixed.map_err(|what| Violation { property: ONE_WRITER, at: original.now(), what })?;
+
+        let mut world = original.subject().world();
+        let elsewhere = world.elsewhere.get_or_insert_default();
+        elsewhere.values.extend(theirs.values);
+        elsewhere.roles.extend(theirs.roles);
+        world.quotas.extend(quotas);
+        let after = backups.storage.files.files();
+        let mut gone = before.iter().filter(|path| !after.contains_key(*path) && !backups.storage.has_lost_files());
+        let directories = directories_apart(&world, &branches);
+        match gone.find(|path| directories.iter().any(|directory| path.starts_with(directory))) {
+            Some(path) => Err(Violation {
+                property: KEEPS_BACKUP,
+                at: original.now(),
+                what: format!("a copy has removed {path}"),
+            }),
+            None => Ok(()),
+        }
+    }
+
+    fn start(&mut self, original: &Cluster<Tenants>, image: Image) -> Result<Cluster<Tenants>, Violation> {
+        let Image { disks, roster, levels, recoveries, common } = image;
+        let plan = Plan { seed: self.random.next_u64(), script: Script::default(), ..original.plan().clone() };
+        let mut copy = Cluster::new(plan.clone(), Tenants::new(&plan, SharedMarks::default()), Vec::new())?;
+        for id in copy.ids() {
+            copy.mount(
+                id,
+                disks.iter().find(|(member, _)| *member == id).map(|(_, disk)| disk.clone()),
+                "copied-volume",
+            )?;
+        }
+        copy.run_for(original.now())?;
+        copy.subject_mut().levels = levels;
+        {
+            let (theirs, mut world) = (original.subject().world(), copy.subject().world());
+            let mut elsewhere = writes_of(&theirs);
+            elsewhere.values.retain(|value| !common.values.contains(value));
+            // The creation of a role may have been acknowledged only after the disks were copied.
+            elsewhere.roles.clear();
+            elsewhere.values.extend(theirs.elsewhere.iter().flat_map(|others| others.values.clone()));
+            world.roster.send_replace(roster);
+            world.is_copy = true;
+            world.recoveries = recoveries;
+            world.values_before_force = common.values;
+            world.elsewhere = Some(elsewhere);
+            world.quotas.clone_from(&theirs.quotas);
+            world.lost.clone_from(&theirs.lost);
+            world.backups.clone_from(&theirs.backups);
+        }
+        disks.iter().try_for_each(|(id, _)| copy.act(&Action::Start(Target::Member(id.0))))?;
+        Ok(copy)
+    }
+}
+
+fn branch_of(world: &World, host: &Host) -> ClusterBranch {
+    ClusterBranch { lineage: world.lineage(), number: host.backup_tokens(Host::SETTINGS_ID).branch }
+}
+
+/// The directories of a cluster's tenants that belong to none of these branches.
+fn directories_apart(world: &World, branches: &[ClusterBranch]) -> BTreeSet<String> {
+    let mut directories = BTreeSet::new();
+    for (_, host) in world.hosts() {
+        for tenant in host.records().into_iter().filter(|record| record.state == State::Serving) {
+            let tokens = host.backup_tokens(tenant.id);
+            if tokens.cluster.is_some_and(|own| own == branch_of(world, host) && !branches.contains(&own)) {
+                let name = kontiki_etcd_recovery::tenants::branch_name(tenant.id, tokens.branch);
+                directories.insert(format!("{}/{name}/", directory(&tenant.name)));
+            }
+        }
+    }
+    directories
+}
