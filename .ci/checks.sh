@@ -345,8 +345,7 @@ check_kubernetes() {
 # Executes docs/etcd/live-migration.md. It limits the pause of writes, so it uses the optimized binary.
 check_migration() {
     conda_packages kubernetes-server kubernetes-client
-    need /usr/sbin/haproxy haproxy
-    need socat socat
+    need pkill procps
     need ss iproute2
     check_build
     local as_root=(env)

@@ -3,8 +3,8 @@
 #
 #     clients/standby-faults.sh KONTIKI ETCD ETCDUTL [CASE…]
 #
-# The cases are restored-source, rewritten-key, returning-member, hung-member, nested-transaction, spare-standby and
-# outdated-follower. The default is all of them.
+# The cases are restored-source, rewritten-key, returning-member, hung-member, nested-transaction, spare-standby,
+# outdated-follower, seeded-etcd and rollback-under-load. The default is all of them.
 set -euo pipefail
 
 kontiki=$(realpath "$1")
@@ -12,7 +12,8 @@ etcd=$(realpath "$2")
 etcdutl=$(realpath "$3")
 cases=("${@:4}")
 [ ${#cases[@]} -gt 0 ] ||
-    cases=(restored-source rewritten-key returning-member hung-member nested-transaction spare-standby outdated-follower)
+    cases=(restored-source rewritten-key returning-member hung-member nested-transaction spare-standby outdated-follower
+        seeded-etcd rollback-under-load)
 work=$(mktemp -d)
 # Servers 0 to 2 are the members of etcd, and server 3 is Kontiki.
 KONTIKI_SERVER=3
@@ -245,6 +246,45 @@ case_outdated_follower() {
     timeout 20 "$kontiki" standby follow --from "$kontiki_url" --to "$etcd_urls" --isolated-etcd >outdated.log 2>&1 || true
     ctl 0 put later 1 >/dev/null || fail 'the follower has fenced the primary'
     grep -q 'fenced by the cutover of another standby' outdated.log || fail 'the follower has not said why it exits'
+}
+
+# etcd is seeded again from an export, and has no follower yet. Its second standby must not take over beside Kontiki.
+case_seeded_etcd() {
+    set_up 1
+    start 1 "m1=$(peer 1)" "$kontiki" server
+    follow "$etcd_urls" "$(client 1)"
+    kill "$follower"
+    wait "$follower" || true
+    "$kontiki" standby promote --from "$etcd_urls" --to "$kontiki_url" >promote.log 2>&1
+    kill_member 0
+    rm -r m0
+    "$kontiki" export seed.db --endpoints "$kontiki_url" >export.log 2>&1
+    "$etcdutl" snapshot restore seed.db --name m0 --data-dir m0 --initial-cluster "$etcd_cluster" \
+        --initial-advertise-peer-urls "$(peer 0)" >restore.log 2>&1
+    start_member 0
+    eventually has 0 saved
+    if "$kontiki" standby promote --from "$etcd_urls" --to "$(client 1)" >spare.log 2>&1; then fail 'there are two primaries'; fi
+    grep -q 'is itself a standby' spare.log || fail 'the cutover failed for another reason'
+    follow "$kontiki_url" "$etcd_urls" --isolated-etcd
+}
+
+revision_at() { ctl "$1" endpoint status -w fields | sed -n 's/^"Revision" : //p'; }
+
+# Kontiki writes faster than etcd can follow, and a client compacts what etcd lacks.
+case_rollback_under_load() {
+    local load
+    set_up 1
+    take_way_back "$etcd_urls"
+    "$kontiki" bench put --endpoints "$kontiki_url" --clients 16 --seconds 250 >load.log 2>&1 &
+    load=$!
+    is_far_behind() { [ "$(revision_at "$KONTIKI_SERVER")" -gt $(($(revision_at 0) + 3000)) ]; }
+    eventually is_far_behind
+    ctl "$KONTIKI_SERVER" compaction "$(revision_at "$KONTIKI_SERVER")" >/dev/null
+    "$kontiki" standby promote --from "$kontiki_url" --to "$etcd_urls" --timeout 5s >return.log 2>&1
+    grep -q 'throttling writes' return.log || fail 'the load was too low'
+    kill "$load" || true
+    [ "$(revision_at 0)" -eq "$(revision_at "$KONTIKI_SERVER")" ] || fail 'etcd lacks revisions'
+    ctl 0 put returned 1 >/dev/null
 }
 
 for name in "${cases[@]}"; do

@@ -35,7 +35,7 @@ def create(installation: str, nodes: list[Node], api_nodes: list[Node]) -> list[
 def install_kontiki(node: Node) -> None:
     """Does what the Debian package does, apart from installing the binary."""
     package = REPOSITORY / "packaging/deb"
-    node.write("/usr/lib/systemd/system/kontiki.service", (package / "kontiki.service").read_text())
+    node.run(str(package / "write-units"), "/usr/lib/systemd/system")
     node.write("/etc/kontiki/kontiki.yaml", (package / "kontiki.yaml").read_text())
     node.run("sh", str(package / "postinst"), "configure")
 

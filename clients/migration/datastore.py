@@ -9,7 +9,8 @@ from nodes import Node
 PKI = "/etc/kubernetes/pki"
 ETCD_PORT = 2379
 KONTIKI_PORT = 12379
-PROXY = "https://127.0.0.1:22379"
+PROXY_PORT = 22379
+PROXY = f"https://127.0.0.1:{PROXY_PORT}"
 
 
 @dataclass

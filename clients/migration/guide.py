@@ -54,8 +54,9 @@ class Guide:
         self.blocks = [block for block in read_blocks() if block.installation in (None, installation)]
         self.nodes = {"the first node": nodes[:1], "every node": nodes, "every node with an API server": api_nodes}
 
-    def follow(self, *headings: str) -> None:
-        """Runs the blocks under these headings, unchanged and in order."""
+    def follow(self, *headings: str) -> str:
+        """Runs the blocks under these headings, unchanged and in order. Returns their output."""
+        outputs = []
         for heading in headings:
             print(f"--- {heading}")
             blocks = [block for block in self.blocks if block.heading == heading]
@@ -64,7 +65,9 @@ class Guide:
                 for node in self.nodes[block.where]:
                     output = node.shell.run(block.code, f"the block at {PAGE.name}:{block.line}")
                     print(textwrap.indent(output, f"{node.name}| ", lambda _: True), end="")
+                    outputs.append(output)
                 block.has_run = True
+        return "".join(outputs)
 
     def expect_all_blocks_have_run(self) -> None:
         lines = [block.line for block in self.blocks if not block.has_run]

@@ -25,7 +25,6 @@ def create_nodes(work: Path) -> list["Node"]:
     ip("link add name bridge0 type bridge")
     ip(f"address add {GATEWAY}/24 dev bridge0")
     ip("link set dev bridge0 up")
-    (work / "hosts").mkdir()
     return [Node(number, work) for number in (1, 2, 3)]
 
 
@@ -40,7 +39,6 @@ class Node:
         self.environment = {
             "PATH": "/usr/local/sbin:/usr/sbin:/usr/bin:/sbin:/bin",
             "HOME": str(self.directory),
-            "STAND_IN_HOSTS": str(work / "hosts"),
         }
 
         # The operator's shell also keeps the namespaces alive.
@@ -49,7 +47,6 @@ class Node:
         self.pid = bash.pid
         self.shell = Shell(bash, self.directory)
         self.shell.run(f"hostname {self.name}", f"creating {self.name}")
-        (work / "hosts" / self.address).write_text(str(self.pid))
         self.mount_directories()
         self.connect()
         self.install_programs(work / "bin")
@@ -80,7 +77,6 @@ class Node:
         for binary in binaries.iterdir():
             self.write(f"/usr/bin/{binary.name}", "")
             self.run("mount", "--no-mtab", "--bind", "--read-only", str(binary), f"/usr/bin/{binary.name}")
-        self.write("/usr/bin/ssh", (STAND_INS / "ssh").read_text(), mode=0o755)
         for name in ("systemctl", "kubelet"):
             command = shlex.join([sys.executable, "-B", "-S", str(STAND_INS / f"{name}.py")])
             self.write(f"/usr/bin/{name}", f'#!/bin/sh\nexec {command} "$@"\n', mode=0o755)

@@ -11,7 +11,7 @@ TARGET = Path(os.environ.get("CARGO_TARGET_DIR", REPOSITORY / "target")).resolve
 
 def find() -> dict[str, Path]:
     """Returns the binaries that the nodes need in addition to those of the system, by name."""
-    for name, package in {"/usr/sbin/haproxy": "haproxy", "socat": "socat", "curl": "curl", "ss": "iproute2"}.items():
+    for name, package in {"curl": "curl", "ss": "iproute2", "pkill": "procps"}.items():
         require(name, f"install the package {package}")
     kontiki = os.environ.get("KONTIKI", str(TARGET / "debug/kontiki"))
     binaries = {"kontiki": require(kontiki, "build it with `cargo build -p kontiki`, or name it with KONTIKI")}

@@ -47,6 +47,17 @@ class WritesAndWatches:
             expect(seen == stored, "the events of a watch do not add up to the stored data")
             watcher.stop()
 
+    def verify_up_to(self, revision: int, primary: Datastore) -> None:
+        """After a forced promotion, only the writes up to this revision must have survived."""
+        for writer in self.writers:
+            writer.stop()
+        acknowledged = {change for writer in self.writers for change in writer.acknowledged}
+        stored = primary.revisions(self.prefix, "mod_revision")
+        lost = sorted(change for change in acknowledged if stored.get(change.name, 0) < change.revision)
+        print(f"{len(lost)} of {len(acknowledged)} acknowledged writes are lost.")
+        expect(any(change.revision <= revision for change in acknowledged), "no write has preceded the failure")
+        expect(all(change.revision > revision for change in lost), f"writes up to {revision} are lost: {lost[:5]}")
+
     def longest_pause(self) -> float:
         return max(writer.longest_pause() for writer in self.writers)
 

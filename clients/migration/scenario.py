@@ -9,10 +9,10 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import control_plane
-from datastore import ETCD_PORT, KONTIKI_PORT, PROXY, Datastore, member
+from datastore import ETCD_PORT, KONTIKI_PORT, PROXY, PROXY_PORT, Datastore, member
 from expect import Failure, eventually, expect
 from guide import Guide
-from nodes import create_nodes
+from nodes import Node, create_nodes
 from promises import NoLeaseExpires, NoRelist, SameLeader, WritesAndWatches
 
 LONGEST_PAUSE_SECONDS = 2
@@ -34,31 +34,80 @@ class Scenario:
     def run(self) -> None:
         self.start_trial()
         self.interrupt_cutover()
+        self.expect_fenced_etcd_is_live()
         self.guide.follow("Abort a cutover")
         self.expect_writes()
 
         self.cut_over("cutover")
         with self.under_load("rollback", ETCD_PORT):
             self.guide.follow("Roll back to etcd")
-        self.guide.follow("Remove Kontiki", "Remove the proxy")
+        self.guide.follow("Follow etcd")
+        self.cut_over("cutover-after-rollback")
+        self.lose_kontiki()
+        self.remove_proxy("KONTIKI_FROM", ETCD_PORT)
+        self.guide.follow("Remove Kontiki")
         self.expect_writes()
 
         self.start_trial()
-        self.cut_over("second-cutover")
-        self.guide.follow("Retire etcd", "Remove the proxy")
+        self.cut_over("last-cutover")
+        self.remove_proxy("KONTIKI_TO", KONTIKI_PORT)
+        self.guide.follow("Retire etcd")
         self.expect_etcd_is_retired()
         self.expect_writes()
         self.guide.expect_all_blocks_have_run()
         self.expect_short_pauses()
 
     def start_trial(self) -> None:
-        self.guide.follow("Set the addresses", "Copy etcd's certificates", "Script the API server's restart",
-                          "Start Kontiki", "Follow etcd", "Start the proxy", "Connect the clients to the proxy")
+        self.guide.follow("Set the addresses", "Copy etcd's certificates", "Start Kontiki", "Follow etcd",
+                          "Connect the clients to the proxy")
+        self.wait_for_api_servers(PROXY_PORT)
+
+    def remove_proxy(self, primary: str, port: int) -> None:
+        for node in self.nodes:
+            node.shell.run(f"PRIMARY=${primary}", "choosing the primary")
+        self.guide.follow("Remove the proxy")
+        self.wait_for_api_servers(port)
+
+    def wait_for_api_servers(self, port: int) -> None:
+        """Waits until each has been restarted, and uses the datastore at this port."""
+        for api_server in self.api_servers:
+            self.wait_for_connection(api_server.node, port)
+            eventually(f"the API server on {api_server.node.name} is ready", api_server.is_ready)
+
+    @staticmethod
+    def wait_for_connection(node: Node, port: int) -> None:
+        eventually(f"the API server on {node.name} connects to port {port}",
+                   lambda: "kube-apiserver" in node.run("ss", "-Htnp", "state", "established", f"dport = :{port}"))
+
+    def lose_kontiki(self) -> None:
+        """Kills all members under load, returns to etcd by force, and then lets Kontiki come back."""
+        load = WritesAndWatches(self.api_servers, namespace="emergency")
+        time.sleep(3)
+        for node in self.nodes:
+            node.path("/run/units/kontiki.stop").touch()
+            os.kill(int(node.path("/run/units/kontiki.pid").read_text()), signal.SIGKILL)
+        output = self.guide.follow("Roll back while Kontiki is down")
+        stated = re.search(r"etcd is at revision (\d+)\. Any later revisions .* are lost", output)
+        if stated is None:
+            raise Failure(f"the forced promotion does not state what may be lost:\n{output}")
+        self.wait_for_api_servers(PROXY_PORT)
+        etcd = member(self.first, ETCD_PORT)
+        load.verify_up_to(int(stated[1]), etcd)
+
+        load = WritesAndWatches(self.api_servers, namespace="after-emergency")
+        for node in self.nodes:
+            node.run("systemctl", "enable", "--now", "--no-block", "kontiki")
+        eventually("the follower has sealed Kontiki",
+                   lambda: not self.first.path("/run/units/kontiki-standby.active").exists())
+        refusal = self.first.shell.run('! kontiki ctl --endpoints "$KONTIKI_TO" put key value', "a write to Kontiki")
+        expect("has been replaced" in refusal, f"Kontiki has not been sealed:\n{refusal}")
+        time.sleep(3)
+        print(f"=== {self.installation}: Kontiki has come back")
+        load.verify(etcd)
 
     def cut_over(self, name: str) -> None:
         with self.under_load(name, KONTIKI_PORT):
             self.guide.follow("Check that you are ready", "Promote Kontiki")
-            self.expect_fenced_etcd_is_live()
             self.expect_abort_is_refused()
             self.guide.follow("Keep etcd up to date")
 
@@ -90,15 +139,14 @@ class Scenario:
         self.first.run(*proxy.command("compaction", str(revision)))
 
     def interrupt_cutover(self) -> None:
-        """Kills `promote` after it has fenced etcd and switched the proxies, but before it has promoted Kontiki."""
+        """Kills `promote` after it has fenced and drained etcd, but before it has promoted Kontiki."""
         script = """
-            set -a; . /etc/kontiki/migration.env
-            exec kontiki standby promote --from "$ETCD_MEMBERS" --to "$KONTIKI_MEMBERS" \
-                --switch 'switch-datastore kontiki && touch /run/switched && sleep 60'
+            set -a; . /etc/kontiki/standby.env
+            exec kontiki standby promote --switch 'touch /run/switched && sleep 60'
         """
         promote = self.first.start("interrupted-promote", "sh", "-c", script)
         switched = self.first.path("/run/switched")
-        eventually("`promote` has switched the proxies", lambda: switched.exists() or promote.poll() is not None)
+        eventually("`promote` has drained etcd", lambda: switched.exists() or promote.poll() is not None)
         with suppress(ProcessLookupError):
             os.killpg(promote.pid, signal.SIGKILL)
         promote.wait()
@@ -122,16 +170,14 @@ class Scenario:
             expect(status == expected, f"{path} of the fenced etcd returned {status} instead of {expected}")
 
     def expect_abort_is_refused(self) -> None:
-        """After a promotion, `abort` must fail, because the guide would otherwise switch the clients to stale data."""
-        self.first.shell.run('! kontiki standby abort --from "$ETCD_MEMBERS" --to "$KONTIKI_MEMBERS"',
-                             "the check that `abort` is refused after a promotion")
+        self.first.shell.run("! kontiki standby abort", "the check that `abort` is refused after a promotion")
 
     def expect_etcd_is_retired(self) -> None:
         def is_stopped() -> bool:
             return not any(node.run("ss", "-Htln", f"sport = :{ETCD_PORT}") for node in self.nodes)
 
         eventually("etcd has stopped", is_stopped)
-        status = self.first.shell.run('kontiki ctl --endpoints "$KONTIKI_MEMBERS" status', "`kontiki ctl status`")
+        status = self.first.shell.run('kontiki ctl --endpoints "$KONTIKI_TO" status', "`kontiki ctl status`")
         expect("standby" not in status, f"Kontiki still expects a standby:\n{status}")
         if self.installation == "kubeadm":
             config_map = self.api_servers[0].get("/api/v1/namespaces/kube-system/configmaps/kubeadm-config")

@@ -99,6 +99,44 @@ restore:
   # the latest state is restored.
   flags: {}
 
+# Runs `kontiki standby follow` as a Deployment, which makes this release a read-only standby of a running etcd or
+# Kontiki. The standby must be empty at first. Changing these values restarts no member.
+#
+# After the promotion, the follower exits with 0 when it has nothing left to do, and Kubernetes keeps restarting it. Set
+# `enabled` to false then, but not earlier: after a forced promotion, the follower fences the source if that returns.
+standby:
+  enabled: false
+  source:
+    # The client URLs of the source's members, such as https://etcd-0.etcd:2379. Do not list a load balancer that you
+    # will switch. Required.
+    endpoints: []
+    # Follow this tenant of a Kontiki source, instead of its default tenant.
+    tenant: ""
+    # A secret with the source's CA in ca.crt, and a client certificate for the source in tls.crt and tls.key. The
+    # connection to this release's members uses the secret in tls.client.
+    tlsSecretName: ""
+    # Set to false if the secret contains only ca.crt.
+    clientCertificate: true
+  # The tenant of this release that becomes the standby, instead of the default tenant. Create it with
+  # `kontiki tenant create`.
+  tenant: ""
+  # Replicate only the keys with this prefix.
+  prefix: ""
+  # A secret whose keys become environment variables, for logins: KONTIKI_FROM_USER and KONTIKI_FROM_PASSWORD. The
+  # standby receives the source's users, so the follower uses the same login on both sides.
+  secretName: ""
+  # Additional flags for `kontiki standby follow`, without the leading dashes, such as `compare-interval: 1h`.
+  flags: {}
+  # The size limit of the emptyDir volume into which the follower downloads snapshots. It must hold the source's
+  # database, or twice that if the source is a Kontiki. Kubernetes evicts a pod that exceeds the limit.
+  spoolSize: 8Gi
+  # The follower shares image, nodeSelector, tolerations, priorityClassName, podAnnotations, podLabels and
+  # podSecurityContext with the members, but has its own resources.
+  resources:
+    requests:
+      cpu: 100m
+      memory: 256Mi
+
 service:
   type: ClusterIP
   annotations: {}

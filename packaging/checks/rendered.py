@@ -96,9 +96,17 @@ class Release:
     def container(self, kind: str = "containers", stateful_set: str | None = None) -> Container:
         """The first container of this kind in the first pod of a StatefulSet."""
         name = stateful_set or next(iter(self.objects("StatefulSet")))
-        pod = self.objects("StatefulSet")[name]["spec"]["template"]["spec"]
+        return self.container_of(self.objects("StatefulSet")[name], kind)
+
+    def container_of(self, workload: Manifest, kind: str = "containers") -> Container:
+        """The first container of this kind in the first pod of a StatefulSet or a Deployment."""
+        name = workload["metadata"]["name"]
+        pod = workload["spec"]["template"]["spec"]
         container = pod[kind][0]
-        environment: dict[str, str] = dict(self.objects("ConfigMap")[container["envFrom"][0]["configMapRef"]["name"]]["data"])
+        environment: dict[str, str] = {}
+        for source in container.get("envFrom", []):
+            if "configMapRef" in source:
+                environment |= self.objects("ConfigMap")[source["configMapRef"]["name"]]["data"]
 
         def expand(text: str) -> str:
             return re.sub(r"\$\$|\$\((\w+)\)", lambda found: environment.get(found[1], found[0]) if found[1] else "$", text)
@@ -107,8 +115,10 @@ class Release:
             environment[variable["name"]] = f"{name}-0" if variable["name"] == "POD_NAME" else expand(variable["value"])
         sources = {"data": "data"}
         for volume in pod.get("volumes") or []:
-            is_secret = "secret" in volume
-            sources[volume["name"]] = volume["secret"]["secretName"] if is_secret else volume["persistentVolumeClaim"]["claimName"]
+            if "secret" in volume:
+                sources[volume["name"]] = volume["secret"]["secretName"]
+            else:
+                sources[volume["name"]] = "data" if "emptyDir" in volume else volume["persistentVolumeClaim"]["claimName"]
         mounts = {mount["mountPath"]: Path(sources[mount["name"]]).resolve() for mount in container["volumeMounts"]}
         return Container([expand(arg) for arg in container["args"]], environment, mounts)
 

@@ -15,7 +15,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from rendered import Chart, CheckError, Container, create_secrets, expect, run
+from rendered import Chart, CheckError, Container, Release, create_secrets, expect, run
 
 REFERENCE = Path(__file__).resolve().parents[2] / "docs/reference/commands"
 
@@ -26,6 +26,7 @@ extraVolumes: [{name: files, secret: {secretName: tls}}]
 extraVolumeMounts: [{name: files, mountPath: /files}]
 """
 MEMBER_VALUES = COMMON_VALUES + "tls: {client: {secretName: tls}, peer: {secretName: tls}}"
+STANDBY_VALUES = MEMBER_VALUES + "\nstandby: {enabled: true, source: {endpoints: [https://etcd:2379], tlsSecretName: source}}"
 STORE_VALUES = COMMON_VALUES + "tls: {secretName: tls, commonName: member}\nzones: {a: 1}"
 
 # Flags that a chart must refuse, because it sets them itself or because they cannot apply to all pods.
@@ -34,6 +35,7 @@ MEMBER_MANAGED = (
     "|(peer-)?(cert-file|key-file|trusted-ca-file|client-cert-auth|auto-tls)|backup-(to|interval|retention|age-key-file)"
 )
 RESTORE_MANAGED = "name|config-file|(data|wal)-dir|initial-cluster|initial-advertise-peer-urls"
+STANDBY_MANAGED = "from|to|prefix|(from-)?tenant|(from|to)-(cacert|cert|key|user|password)"
 STORE_MANAGED = (
     "config-file|check-config|data-dir|join|replace|zone|backup-(to|age-key-file)"
     "|(peer-)?(listen|advertise|cert-file|key-file|trusted-ca-file)"
@@ -246,9 +248,15 @@ def check_restore(program: str, chart: Chart) -> None:
     targets = [
         {"from": "/var/backups/kontiki", "cluster": str(clusters(program)[0]["cluster"]), "backup": "1"},
         {"revision": "1", "bump-revision": "1000000000", "mark-compacted": "true"},
+        {"all": "true", "tenant-ports": "24000-24999"},
+        {"all": "true", "without-ports": "true"},
     ]
-    # The backup has no later point to recover to, so the binary only parses these.
-    later = [{"time": "2026-12-24T18:00:00Z"}, {"revision": "2000000", "log-index": "3000000"}]
+    # The backup has no later point to recover to and no named tenants, so the binary only parses these.
+    later = [
+        {"time": "2026-12-24T18:00:00Z"},
+        {"revision": "2000000", "log-index": "3000000"},
+        {"all": "true", "except": "shop,billing", "tenants-of": "1a-2b-2"},
+    ]
     for target in targets + later:
         settings = {name: quoted(text) if name == "cluster" else Value(text, text) for name, text in target.items()}
         restore = chart.render(as_yaml(section, settings)).container("initContainers")
@@ -259,6 +267,69 @@ def check_restore(program: str, chart: Chart) -> None:
         expect_settings(restore, settings)
         restore.run(program)
     print(f"kontiki backup restore: {len(flags)} flags")
+
+
+def follower_of(release: Release) -> Container:
+    return release.container_of(release.objects("Deployment")["blue-kontiki-standby"])
+
+
+def check_follower_flags(program: str, chart: Chart) -> None:
+    section = "standby:\n  flags:"
+    flags = settable(chart, section, documented_flags("standby.md", "kontiki standby follow"), STANDBY_MANAGED)
+    for settings in combinations(flags):
+        follower = follower_of(chart.render(as_yaml(section, settings)))
+        expect_settings(follower, settings)
+        # There is no source, so the binary only parses the flags.
+        usage = follower.run(program, "--help")
+        for name in follower.environment.keys() - {"TMPDIR"}:
+            expect(f"[env: {name}=" in usage, f"the follower does not read {name}")
+    follower = follower_of(chart.render((Path(__file__).parent / "standby.yaml").read_text()))
+    prefix = "/a: b # {{ .Release.Name }} $(TMPDIR) $$ 'c' \"d\""
+    own = ["--from-tenant=007", f"--prefix={prefix}", "--tenant=true", "--assume-same-source", "--compare-interval=0"]
+    expect(follower.args == ["standby", "follow", *own], f"the follower gets {follower.args}")
+    run([program, *follower.args, "--help"], {})
+    print(f"kontiki standby follow: {len(flags)} flags")
+
+
+def check_follower_connections(chart: Chart) -> None:
+    """The follower gets the addresses of both sides, and each side's files from that side's secret."""
+    source_ca, member_ca = {"FROM_CACERT": "source/ca.crt"}, {"TO_CACERT": "tls/ca.crt"}
+    source = source_ca | {"FROM_CERT": "source/tls.crt", "FROM_KEY": "source/tls.key"}
+    member = member_ca | {"TO_CERT": "tls/tls.crt", "TO_KEY": "tls/tls.key"}
+    for values, scheme, replicas, files in (
+        ("replicas: 5", "https", 5, source | member),
+        ("standby: {source: {clientCertificate: false}}", "https", 3, source_ca | member),
+        ("tls: {client: {requireCertificate: false}}", "https", 3, source | member_ca),
+        ("tls: {client: {secretName: ''}}\nstandby: {source: {tlsSecretName: ''}}", "http", 3, {}),
+    ):
+        follower = follower_of(chart.render(values))
+        urls = (f"{scheme}://blue-kontiki-{n}.blue-kontiki-members.default.svc.cluster.local:2379" for n in range(replicas))
+        expected = {f"KONTIKI_{name}": str(Path(file).resolve()) for name, file in files.items()}
+        expected |= {"KONTIKI_FROM": "https://etcd:2379", "KONTIKI_TO": ",".join(urls), "TMPDIR": str(Path("data").resolve())}
+        found = {name: follower.local(value) for name, value in follower.environment.items()}
+        expect(found == expected, f"with {values}, the follower gets {found} instead of {expected}")
+
+
+def selectors(node: object) -> Iterator[dict[str, str]]:
+    """The labels of every label selector in a part of a manifest."""
+    if isinstance(node, list):
+        for item in node:
+            yield from selectors(item)
+    elif isinstance(node, dict):
+        for key, value in node.items():
+            yield from [value.get("matchLabels", value)] if key in ("selector", "labelSelector") else selectors(value)
+
+
+def check_follower_labels(chart: Chart) -> None:
+    """Only the Deployment selects the follower, and it selects no member."""
+    tenants = (Path(__file__).parent / "tenants.yaml").read_text()
+    release = chart.render(tenants + "standby: {tenant: shop}\nserviceMonitor: {enabled: true}")
+    for kind in ("Deployment", "StatefulSet"):
+        (workload,) = release.objects(kind).values()
+        labels = workload["spec"]["template"]["metadata"]["labels"].items()
+        selecting = {item["kind"] for item in release.manifests if any(found.items() <= labels for found in selectors(item))}
+        expected = {kind} if kind == "Deployment" else {kind, "Service", "PodDisruptionBudget"}
+        expect(selecting == expected, f"the pods of the {kind} are selected by {selecting} instead of {expected}")
 
 
 def check_store_settings(program: str, chart: Chart) -> None:
@@ -301,6 +372,10 @@ def main(program: str, member_package: str, store_package: str) -> None:
     check_member_settings(program, members)
     check_member_values(program, members)
     check_restore(program, members)
+    standby = Chart(member_package, STANDBY_VALUES)
+    check_follower_flags(program, standby)
+    check_follower_connections(standby)
+    check_follower_labels(standby)
     stores = Chart(store_package, STORE_VALUES)
     check_store_settings(program, stores)
     check_zones(program, stores)

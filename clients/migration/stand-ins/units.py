@@ -12,7 +12,27 @@ from pathlib import Path
 
 UNIT_DIRECTORIES = [Path("/etc/systemd/system"), Path("/usr/lib/systemd/system")]
 STATE = Path("/run/units")
-VARIABLE = re.compile(r"\$\{?(\w+)\}?")
+STATE_DIRECTORIES = Path("/var/lib")
+
+
+def expand(command_line: str, variables: dict[str, str]) -> list[str]:
+    """Splits a command line into words, and substitutes variables. A variable that is not set counts as empty.
+
+    $NAME must be a word of its own, and becomes any number of words. ${NAME} is never split, and $$ is a dollar sign.
+    """
+    words = []
+    for word in shlex.split(command_line):
+        if re.fullmatch(r"\$\w+", word):
+            words += shlex.split(variables.get(word[1:], ""))
+        else:
+            words.append(re.sub(r"\$\$|\$\{(\w+)\}", lambda match: variables.get(match[1], "") if match[1] else "$", word))
+    return words
+
+
+def read_environment_file(file: Path) -> dict[str, str]:
+    """Skips comments and empty lines, and removes the quotes around a value."""
+    assignments = re.findall(r"^[ \t]*(\w+)=[ \t]*(.*?)[ \t]*$", file.read_text().replace("\\\n", ""), re.MULTILINE)
+    return {name: "".join(shlex.split(value)) if value.startswith(("'", '"')) else value for name, value in assignments}
 
 
 class Unit:
@@ -37,25 +57,31 @@ class Unit:
         return [default, *self.all(key)][-1]
 
     def environment(self) -> dict[str, str]:
-        assignments = [word for value in self.all("Environment") for word in shlex.split(value)]
-        for value in self.all("EnvironmentFile"):
-            file = Path(value.removeprefix("-"))
-            if file.exists() or not value.startswith("-"):
-                assignments += file.read_text().splitlines()
         variables = {"PATH": os.environ["PATH"]}
         if self.get("Type", "simple") == "notify":
             variables["NOTIFY_SOCKET"] = str(self.notify_socket)
-        for assignment in assignments:
+        for assignment in (word for value in self.all("Environment") for word in shlex.split(value)):
             name, _, value = assignment.partition("=")
             variables[name] = value
+        for value in self.all("EnvironmentFile"):
+            file = Path(value.removeprefix("-"))
+            if file.exists() or not value.startswith("-"):
+                variables |= read_environment_file(file)
         return variables
+
+    def create_state_directories(self, user: pwd.struct_passwd) -> None:
+        for name in " ".join(self.all("StateDirectory")).split():
+            directory = STATE_DIRECTORIES / name
+            directory.mkdir(parents=True, exist_ok=True)
+            directory.chmod(int(self.get("StateDirectoryMode", "0755"), 8))
+            os.chown(directory, user.pw_uid, user.pw_gid)
 
     def spawn(self) -> subprocess.Popen[bytes]:
         """Starts the main process as the unit's user, with its output in the unit's log."""
-        command_line = self.get("ExecStart", "")
         variables = self.environment()
-        words = [VARIABLE.sub(lambda match: variables[match[1]], word) for word in shlex.split(command_line)]
+        words = expand(self.get("ExecStart", ""), variables)
         user = pwd.getpwnam(self.get("User", "root"))
+        self.create_state_directories(user)
         with Path(f"/run/logs/{self.name}.log").open("ab") as log:
             return subprocess.Popen(words, env=variables, cwd=self.get("WorkingDirectory", "/"), stdout=log, stderr=log,
                                     user=user.pw_uid, group=user.pw_gid, extra_groups=[])

@@ -3,8 +3,7 @@
 {{- $name := include "kontiki.name" . }}
 {{- $client := .Values.tls.client }}
 {{- $backup := .Values.backup -}}
-image: {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) | toJson }}
-imagePullPolicy: {{ .Values.image.pullPolicy }}
+{{ include "kontiki.image" . }}
 envFrom:
   - configMapRef: { name: {{ $name }} }
   {{- with $backup.secretName }}

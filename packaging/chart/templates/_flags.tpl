@@ -27,6 +27,17 @@
 {{ printf "--%s=%s" (index . 0) (include "kontiki.text" . | replace "$" "$$") | toJson }}
 {{- end }}
 
+{{/* Items of a YAML list from a map of flags, for commands other than `kontiki server`. Their switches take no value. */}}
+{{- define "kontiki.toolFlags" -}}
+{{- range $flag, $value := . }}
+  {{- if eq (toString $value) "true" }}
+- --{{ $flag }}
+  {{- else if not (or (kindIs "invalid" $value) (eq (toString $value) "false")) }}
+- {{ include "kontiki.flag" (list $flag $value) }}
+  {{- end }}
+{{- end }}
+{{- end }}
+
 {{/* The arguments of `kontiki backup restore` that depend on the user's values, as items of a YAML list. */}}
 {{- define "kontiki.restoreFlags" -}}
 {{- /* The restore takes these flags from the members, unless restore.flags overrides them. */}}
@@ -51,11 +62,5 @@
 - --{{ trimPrefix "backup-" $flag }}=$({{ .name }})
   {{- end }}
 {{- end }}
-{{- range $flag, $value := $flags }}
-  {{- if not (has (toString $value) (list "true" "false")) }}
-- {{ include "kontiki.flag" (list $flag $value) }}
-  {{- else if eq (toString $value) "true" }}
-- --{{ $flag }}
-  {{- end }}
-{{- end }}
+{{- include "kontiki.toolFlags" $flags }}
 {{- end }}

@@ -36,7 +36,7 @@ http{{ if .Values.tls.peer.secretName }}s{{ end }}
 {{ include "kontiki.peerScheme" . }}://POD.{{ include "kontiki.domain" . }}:2380
 {{- end }}
 
-{{/* A hash of the values that the pods depend on. If it changes, Kubernetes replaces them. */}}
+{{/* A hash of the values that the members' pods depend on. If it changes, Kubernetes replaces them. */}}
 {{- define "kontiki.podValues" -}}
-{{ list .Chart.Version .Chart.AppVersion (include "kontiki.tenantFlags" .) (omit .Values "tenants" "replicas" "confirmReplicas" "confirmRevision" "initialClusterState" "service" "serviceMonitor") | toJson | sha256sum }}
+{{ list .Chart.Version .Chart.AppVersion (include "kontiki.tenantFlags" .) (omit .Values "tenants" "replicas" "confirmReplicas" "confirmRevision" "initialClusterState" "service" "serviceMonitor" "standby") | toJson | sha256sum }}
 {{- end }}

@@ -23,6 +23,7 @@
 {{- end }}
 
 {{- include "kontiki.tenantRefusals" . }}
+{{- include "kontiki.standbyRefusals" . }}
 
 {{- $tenantFlags := include "kontiki.tenantFlags" . | fromJson }}
 {{- $flags := list }}

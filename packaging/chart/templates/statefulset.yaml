@@ -41,22 +41,7 @@ spec:
       enableServiceLinks: false
       # The time for preStop. After it and SIGTERM, a leader hands over to another member, within ten seconds.
       terminationGracePeriodSeconds: {{ int (.Values.terminationGracePeriodSeconds | default 600) }}
-      securityContext: {{ .Values.podSecurityContext | default dict | toJson }}
-      {{- with .Values.image.pullSecrets }}
-      imagePullSecrets:
-        {{- range . }}
-        - name: {{ toJson . }}
-        {{- end }}
-      {{- end }}
-      {{- with .Values.priorityClassName }}
-      priorityClassName: {{ toJson . }}
-      {{- end }}
-      {{- with .Values.nodeSelector }}
-      nodeSelector: {{ toJson . }}
-      {{- end }}
-      {{- with .Values.tolerations }}
-      tolerations: {{ toJson . }}
-      {{- end }}
+      {{- include "kontiki.pod" . | nindent 6 }}
       {{- $members := dict "matchLabels" (include "kontiki.selector" . | fromYaml) }}
       {{- $apart := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" $members }}
       affinity:
