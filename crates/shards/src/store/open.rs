@@ -44,7 +44,8 @@ impl Store {
     }
 
     /// Like [`Store::open`], but the data is used even if other stores know that it is an older copy. The cluster may then lose
-    /// acknowledged writes, so this is only for a cluster that has lost the newer data of most stores.
+    /// acknowledged writes, so this is only for a cluster that has lost the newer data of most stores. Like a forced recovery,
+    /// it ends all change feeds and the timeline of the backups.
     ///
     /// # Errors
     /// If the data cannot be used.
@@ -81,6 +82,9 @@ impl Store {
             .map_err(|fault| storage.unusable(fault))?;
         if incarnations.is_outdated() {
             return Err(Unusable { reason: format!("store {}: {}", store.id, incarnations::OUTDATED), damaged: true });
+        }
+        if accepts_older && !is_new {
+            upkeep::takeover::begin_after_rollback(&storage);
         }
         let mut engine = Engine::new(NodeId(store.id.0), log, settings.for_engine(), clock.now());
         engine.let_groups_sleep(settings.election_timeout() / 10, entropy.draw());

@@ -3,6 +3,9 @@
 //! The replica that continues alone may have missed decisions of the lost ones. Before it decides anything, it skips the IDs,
 //! keyspace numbers and timestamps that they may have given out, and records a discontinuity. The store writes down this duty
 //! before the replica is forced, so a crash in between cannot make it serve as if nothing had happened.
+//!
+//! A store that is told to accept older data has the same duty. Its vote can make any range forget writes that feeds and backups
+//! already have, even if placement remembers those backups.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -17,7 +20,7 @@ use crate::jobs::Job;
 use crate::placement::{KEYSPACE_FLOOR, WINDOW_MS};
 use crate::rescue::IDS_SKIPPED;
 use crate::serve::core::Core;
-use crate::storage::meta;
+use crate::storage::{Storage, meta};
 
 /// Placement may have forgotten keyspaces, whose keys are still in the ranges. They are far fewer than this.
 const KEYSPACES_SKIPPED: u32 = 1 << 16;
@@ -30,6 +33,11 @@ pub async fn begin(core: &Core, newest: Timestamp) -> Result<(), Error> {
     core.is_taking_over.store(true, Relaxed);
     core.takeover_begun.notify_one();
     core.save_now().await
+}
+
+/// The same for a store that is being opened on older data. The caller writes a checkpoint before the store votes.
+pub fn begin_after_rollback(storage: &Storage) {
+    storage.writer().set(meta::takeover(), Some(encode(&(Timestamp::ZERO, 0_u64))));
 }
 
 pub async fn run(core: Arc<Core>) {

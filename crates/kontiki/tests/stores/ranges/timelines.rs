@@ -219,3 +219,28 @@ async fn a_cluster_continues_a_recent_copy_of_its_destination() {
         assert_eq!(listed["clusters"].as_array().unwrap().len(), 1, "{listed}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_change_log_does_not_continue_across_a_store_that_accepts_older_data() {
+    let dir = tempfile::tempdir().unwrap();
+    let to = format!("--backup-to={}", dir.path().display());
+    let from = format!("--from {}", dir.path().display());
+    let mut cluster = Operated::start(3, &[&to, OFTEN]).await;
+    let before = commit(&cluster.client, &[("a", "100")]).await;
+    until_saved(&cluster.terminal, &from, before).await;
+    assert!(cluster.client.policy().await.unwrap().timeline_start() < before);
+
+    // Placement still knows every file, so only this store can say that a range may have lost what they contain.
+    cluster.kill(3);
+    cluster.stores[2].start(&[&to, OFTEN, "--accept-older-data"]);
+    wait_for(async || {
+        let start = cluster.client.policy().await.map_err(|error| error.to_string())?.timeline_start();
+        (start > before).then_some(()).ok_or(format!("the timeline begins at {start}"))
+    })
+    .await;
+    cluster.terminal.until("put --txn b 1", |_| true).await;
+    until_saved(&cluster.terminal, &from, cluster.client.timestamp().await.unwrap()).await;
+    let after = commit(&cluster.client, &[("a", "90")]).await;
+    until_saved(&cluster.terminal, &from, after).await;
+    assert_eq!(restored_state(&from, after).await, "a=90 b=1");
+}
