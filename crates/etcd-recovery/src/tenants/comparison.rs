@@ -18,10 +18,10 @@ use kontiki_history::History;
 use kontiki_store::tenants::{Host, Record, State};
 use kontiki_sync::Mutex;
 
-use super::cluster_branch::Cluster;
+use super::cluster_branch::{self, Cluster};
 use super::directories::Directories;
 use super::member::Member;
-use super::settings::SavedSettings;
+use super::settings::{NO_BRANCH, SavedSettings};
 use super::settings_saving::{self, Written};
 use crate::bug::{self, planted};
 use crate::error::BackupError;
@@ -124,14 +124,14 @@ impl Comparison {
     /// False if the cluster must leave its branch, or has left it meanwhile.
     fn attempt(&self, cluster: &Cluster<'_>) -> Result<bool, BackupError> {
         let Cluster { member, host, .. } = *cluster;
-        let served = || host.records().iter().filter(|it| it.state == State::Serving).map(|it| it.id).collect_set();
+        let present = || cluster_branch::settings(host, cluster.branch.lineage);
         let is_own = !cluster.is_lost()?
             && cluster.take_over()?
             && self.compare_all(cluster)?
-            && settings_saving::save_deletions(cluster, &|cluster, served, saved| {
-                self.compare_undeleted(cluster, served, saved)
+            && settings_saving::save_deletions(cluster, &|cluster, next, saved| {
+                self.compare_undeleted(cluster, next, saved)
             })?
-            && self.compare_undeleted(cluster, &served(), &SavedSettings::default())?
+            && self.compare_undeleted(cluster, &present(), &SavedSettings::default())?
             && Cluster::own(member, host).is_some_and(|now| now.branch == cluster.branch);
         self.0.lock().is_done |= is_own;
         Ok(is_own)
@@ -144,8 +144,8 @@ impl Comparison {
         host: &Arc<Host>,
         has_taken_over: bool,
     ) -> Result<Option<Written>, BackupError> {
-        settings_saving::save(member, host, has_taken_over, &|cluster, served, saved| {
-            self.compare_undeleted(cluster, served, saved)
+        settings_saving::save(member, host, has_taken_over, &|cluster, next, saved| {
+            self.compare_undeleted(cluster, next, saved)
         })
     }
 
@@ -175,7 +175,10 @@ impl Comparison {
         loop {
             let Some(id) = self.0.lock().next() else { return Ok(true) };
             let served = cluster.host.record(id).filter(|record| record.state == State::Serving);
-            if !served.as_ref().map_or(Ok(true), |record| self.compare(cluster, record))? {
+            let tokens = cluster.host.backup_tokens(id);
+            if let Some(record) = served.as_ref().filter(|_| tokens.belongs_to(cluster.branch))
+                && !self.compare(cluster, record, tokens.branch)?
+            {
                 return Ok(false);
             }
             let mut progress = self.0.lock();
@@ -184,17 +187,19 @@ impl Comparison {
         }
     }
 
-    /// The same for those of the `served` tenants that were deleted during that comparison, or in the `saved` settings.
+    /// The same for the tenants that the `next` settings serve, but that were deleted during that comparison or in the `saved` ones.
     fn compare_undeleted(
         &self,
         cluster: &Cluster<'_>,
-        served: &BTreeSet<u64>,
+        next: &SavedSettings,
         saved: &SavedSettings,
     ) -> Result<bool, BackupError> {
         let mut deleted = self.0.lock().skipped.clone();
         deleted.extend(saved.tenants.iter().filter(|tenant| tenant.deleted_ms.is_some()).map(|tenant| tenant.id));
-        for record in deleted.intersection(served).filter_map(|id| cluster.host.record(*id)) {
-            if !self.compare(cluster, &record)? {
+        for tenant in next.served().filter(|tenant| deleted.contains(&tenant.id) && tenant.branch != NO_BRANCH) {
+            let Some(record) = cluster.host.record(tenant.id) else { continue };
+            // The tenant may have left this directory by now, but a restore would still follow the settings to it.
+            if !self.compare(cluster, &record, tenant.branch)? {
                 return Ok(false);
             }
             self.0.lock().skipped.remove(&record.id);
@@ -202,12 +207,9 @@ impl Comparison {
         Ok(true)
     }
 
-    fn compare(&self, cluster: &Cluster<'_>, record: &Arc<Record>) -> Result<bool, BackupError> {
+    fn compare(&self, cluster: &Cluster<'_>, record: &Arc<Record>, branch: u32) -> Result<bool, BackupError> {
         let Cluster { member, host, .. } = *cluster;
-        if !host.backup_tokens(record.id).belongs_to(cluster.branch) {
-            return Ok(true);
-        }
-        let cause = match descends(&Directories { member, host, record }) {
+        let cause = match descends(&Directories { member, host, record }, branch) {
             Ok(descends) => {
                 self.0.lock().failing.remove(&record.id);
                 return Ok(descends);
@@ -232,9 +234,9 @@ impl Comparison {
 }
 
 /// Whether a tenant descends from its directory's heads. A dormant one is opened only if they are from another timeline.
-fn descends(directories: &Directories<'_>) -> Result<bool, BackupError> {
+fn descends(directories: &Directories<'_>, branch: u32) -> Result<bool, BackupError> {
     let Directories { member, host, record } = *directories;
-    let repository = directories.current();
+    let repository = directories.of_branch(branch);
     let known = host.replica(record.id).saved_place.map(History::ending_at).unwrap_or_default();
     if known.descends_from(&repository.heads().last_places()?) {
         return Ok(true);

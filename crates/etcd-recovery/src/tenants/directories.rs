@@ -78,7 +78,12 @@ impl Directories<'_> {
 
     /// The directory that the cluster has selected last.
     pub fn current(&self) -> Repository {
-        Repository::new(&self.destination(), branch_name(self.record.id, self.tokens().branch))
+        self.of_branch(self.tokens().branch)
+    }
+
+    /// The tenant's directory with this number.
+    pub fn of_branch(&self, number: u32) -> Repository {
+        Repository::new(&self.destination(), branch_name(self.record.id, number))
     }
 
     /// The open tenant, in the form in which the code of the default tenant's backups expects a store.

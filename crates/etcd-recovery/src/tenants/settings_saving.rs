@@ -1,6 +1,5 @@
 //! Writes one file of the tenants' [settings](super::settings), and removes the expired ones.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,7 +7,6 @@ use kontiki_backups::destination::PART;
 use kontiki_backups::heads::Ownership;
 use kontiki_backups::retention::Candidate;
 use kontiki_backups::scheduler::{periods_of, retention_in_force};
-use kontiki_code_size::CollectTree;
 use kontiki_store::tenants::{ClusterBranch, Host, State};
 
 use super::cluster_branch::{self, Cluster};
@@ -16,9 +14,9 @@ use super::member::Member;
 use super::settings::{SavedSettings, SettingsDirectory, SettingsFiles, SettingsName};
 use crate::error::BackupError;
 
-/// Given the tenants that a file will list as served, and the settings before it, says whether the cluster descends from the
-/// directories of those that were undeleted.
-pub type Compare<'c> = &'c dyn Fn(&Cluster<'_>, &BTreeSet<u64>, &SavedSettings) -> Result<bool, BackupError>;
+/// Given the content of a file and the settings before it, says whether the cluster descends from the directories that the file
+/// names for undeleted tenants.
+pub type Compare<'c> = &'c dyn Fn(&Cluster<'_>, &SavedSettings, &SavedSettings) -> Result<bool, BackupError>;
 
 /// What this member knows to be at the destination.
 pub struct Written {
@@ -96,8 +94,7 @@ pub fn save(
     let token = process.wait(host.issue_backup_token(Host::SETTINGS_ID, number, None))??;
     // Read after the token was committed, so a file with a higher serial number never lacks an earlier change.
     let Some((written, content)) = read_catalog() else { return Ok(None) };
-    let served = content.served().map(|tenant| tenant.id).collect_set();
-    if !compare(&cluster, &served, &directory.newest_scheduled(&files)?)? {
+    if !compare(&cluster, &content, &directory.newest_scheduled(&files)?)? {
         return cluster.leave().map(|()| None);
     }
     if directory.heads().advance(&cluster.catalog())? == Ownership::Foreign {
