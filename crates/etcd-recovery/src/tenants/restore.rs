@@ -16,6 +16,7 @@ use kontiki_world::Disk;
 
 use super::choice::{ChoiceError, Owner, TenantBackups, writes_to};
 use super::directories::branch_name;
+use super::manual::directories_of_others;
 use super::manual_sets::ManualSets;
 use super::settings::{SavedSettings, SavedTenant, SettingsDirectory};
 use crate::error::BackupError;
@@ -38,9 +39,9 @@ pub enum RestoreError {
     )]
     ChangesOfCopy { directory: String, backup: BackupName },
     #[error(
-        "the files in {directory} may be from a copy of this cluster, or from before a rollback of its disks or a forced \
-         recovery. To restore them anyway, use --backup {backup}. To replay the change log, also add --latest, --time or \
-         --revision"
+        "the tenant cannot confirm that the files in {directory} are from its own past. They may be from a copy of this \
+         cluster, or from before a rollback or a forced recovery, or the tenant may lack a quorum. To restore them \
+         anyway, use --backup {backup}. To replay the change log, also add --latest, --time or --revision"
     )]
     OtherHistory { directory: String, backup: BackupName },
     #[error(
@@ -397,6 +398,7 @@ impl TenantPlan {
             }
             let cluster = SavedCluster::choose(destination, Some(text), None, None)?;
             listed.retain_directories(|directory| cluster.settings.lists(directory.cluster));
+            exclude_other_branches(destination, &mut listed, &cluster)?;
             clusters.push(cluster);
         }
         let oldest = listed.oldest_backups();
@@ -454,13 +456,9 @@ impl TenantPlan {
     /// The places from which the owner must descend before these files count as its own. Its tokens do not prove that: a cluster
     /// that has been copied goes on writing under a claim that the copy knows too. Get the owner's history afterwards.
     pub fn places_to_confirm(&self, request: &Request<'_>) -> Result<Vec<Place>, BackupError> {
-        let RestorePoint { repository, chain, .. } = &self.point;
+        let repository = &self.point.repository;
         let is_taken_for_own = request.owner.is_some_and(|owner| writes_to(owner, repository));
         if !is_taken_for_own || request.backup.is_some() {
-            return Ok(Vec::new());
-        }
-        // A directory with only manual backups has no claims. Its files may be newer than a cluster that was restored from it.
-        if chain.base.name.timeline.is_none() && repository.backups()?.oldest_scheduled_ms().is_none() {
             return Ok(Vec::new());
         }
         Ok(repository.heads().last_places()?)
@@ -470,6 +468,21 @@ impl TenantPlan {
     pub fn other_history(&self) -> RestoreError {
         RestoreError::OtherHistory { directory: self.point.repository.show(), backup: self.point.chain.base.name }
     }
+}
+
+/// Leaves out the directories in which other clusters have continued a tenant that has backups in the `chosen` cluster.
+fn exclude_other_branches(
+    destination: &Arc<dyn Destination>,
+    listed: &mut TenantBackups,
+    chosen: &SavedCluster,
+) -> Result<(), BackupError> {
+    let named = chosen.settings.tenants.iter().map(|tenant| branch_name(tenant.id, tenant.branch)).collect_set();
+    let own = listed.backups().map(|(directory, _)| directory).filter(|it| named.contains(it)).collect_set();
+    let others = directories_of_others(destination, |directory, _| Ok(directory.name == chosen.name))?;
+    let is_replaced =
+        |directory: &RepositoryName| own.iter().any(|it| it.cluster == directory.cluster && it != directory);
+    listed.retain_directories(|directory| !(others.contains(directory) && is_replaced(directory)));
+    Ok(())
 }
 
 /// The newest settings of all clusters. Those that cannot be read must not prevent the restore of the data.

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use kontiki_backups::destination::Destination;
-use kontiki_backups::heads::Writer as _;
 use kontiki_backups::time;
 use kontiki_cli::Failure;
 use kontiki_etcd_recovery::plan::Target;
@@ -15,7 +14,6 @@ use serde_json::Value;
 use tokio::runtime::Runtime;
 
 use super::backups;
-use crate::remote_store::RemoteStore;
 use crate::tenants::Admin;
 
 const WAIT_MAX: Duration = Duration::from_secs(20);
@@ -68,7 +66,7 @@ pub fn plan_with_last_changes(
     Ok((plan, coverage))
 }
 
-/// Fails if the plan takes the files of another history for the tenant's own. A tenant without a quorum cannot tell.
+/// Fails if the plan takes files for the tenant's own that are not known to be from its past.
 pub fn check_history(
     runtime: &Runtime,
     admin: &Admin,
@@ -77,15 +75,10 @@ pub fn check_history(
 ) -> Result<(), Failure> {
     let places = plan.places_to_confirm(request).map_err(Failure::caused_by)?;
     let Some(owner) = request.owner.filter(|_| !places.is_empty()) else { return Ok(()) };
-    let tenant = RemoteStore { runtime, context: &admin.context, tenant: Some(owner.id), has_timelines: true };
-    match tenant.descends_from(&places) {
-        Ok(true) => {}
-        Ok(false) => return Err(backups::failure(plan.other_history())),
-        Err(problem) => {
-            eprintln!("WARNING: cannot confirm that these files are from the tenant's own history: {problem}")
-        }
+    if runtime.block_on(admin.history(request.name, owner.id))?.descends_from(&places) {
+        return Ok(());
     }
-    Ok(())
+    Err(backups::failure(plan.other_history()))
 }
 
 /// Whether later files cannot change the result.

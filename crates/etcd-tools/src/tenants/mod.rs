@@ -6,9 +6,12 @@ pub mod upload;
 
 use std::time::Duration;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use kontiki_cli::Failure;
 use kontiki_etcd_client::Context;
 use kontiki_etcd_client::http::{self, Body, Method, Request};
+use kontiki_history::History;
 use serde_json::Value;
 
 /// The status of a tenant that does not exist.
@@ -64,6 +67,19 @@ impl Admin {
             Err((NOT_FOUND, _)) => Ok(None),
             Err((_, message)) => Err(Failure::error(message)),
         }
+    }
+
+    /// What the member knows of the history of the tenant with this name and ID. It is empty if the member's release has no
+    /// timelines, or the name has passed to another tenant.
+    pub async fn history(&self, name: &str, id: u64) -> Result<History, Failure> {
+        let answer = match self.send(Method::GET, &format!("/{name}/history"), http::empty(), TIMEOUT_MIN).await? {
+            Ok(answer) if answer["id"] == format!("{id:x}") => answer,
+            Ok(_) | Err((NOT_FOUND, _)) => return Ok(History::default()),
+            Err((_, message)) => return Err(Failure::error(message)),
+        };
+        let bytes = answer["timelines"].as_str().and_then(|text| STANDARD.decode(text).ok());
+        let history = bytes.and_then(|bytes| History::decode(&bytes));
+        history.ok_or_else(|| Failure::error(format!("{} has sent an invalid history of tenant {name}", self.endpoint)))
     }
 
     /// Logs in, if the command has credentials.

@@ -147,6 +147,31 @@ async fn a_copy_does_not_take_the_originals_later_changes_for_its_own() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_rolled_back_cluster_does_not_take_a_lost_manual_backup_for_its_own() {
+    let directory = tempfile::tempdir().unwrap();
+    let (destination, from) = (directory.path(), directory.path().display());
+    let mut site = Site::start(1, &[]).await;
+    site.told("tenant create shop");
+    put_both(&site, "common");
+    let aside = copy_aside(&mut site).await;
+    put_both(&site, "lost");
+    let first = site.json(&format!("backup now --all --to {from}"));
+    let restore = format!("tenant restore trial --from {from} --of shop");
+    site.told(&format!("{restore} --dry-run"));
+
+    roll_back(&mut site, &aside).await;
+    put_both(&site, "later");
+    site.refuses(&restore, "cannot confirm");
+
+    // `--cluster` leaves only that branch to choose from.
+    site.told(&format!("backup now --all --to {from}"));
+    let new = Site::start(1, &[]).await;
+    assert!(!run(destination, &new.words("tenant restore shop --from .")).0.success());
+    new.told(&format!("tenant restore shop --from {from} --cluster {}", branch_of(&first)));
+    assert_eq!(new.get("shop", "key"), "lost");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_tenant_cannot_ask_for_the_snapshot_of_another_one() {
     let site = Site::start(1, &[]).await;
     site.told("tenant create shop --port");
@@ -426,6 +451,7 @@ async fn a_copy_that_has_deleted_a_tenant_does_not_inherit_the_originals_changes
     let (mut original, mut copy) = original_and_copy(destination).await;
     original.insists("ctl --tenant shop put key original");
     until_saved(&original, destination, "shop");
+    let originals = original.json("tenant show shop")["backup_tokens"]["branch"].as_u64().unwrap();
     original.cluster.kill(0);
 
     copy.told("tenant delete shop");
@@ -436,11 +462,25 @@ async fn a_copy_that_has_deleted_a_tenant_does_not_inherit_the_originals_changes
     let report = restore(&Site::prepare(1, &[]), 0, destination, &[]).unwrap();
     assert!(report.contains("Tenant other") && !report.contains("Tenant shop"), "{report}");
 
+    // Either the tenant or the whole cluster leaves its branch, depending on which of them notices the other history first.
     copy.insists("tenant undelete shop");
-    until("the copy has left the branch", || std::fs::read_dir(destination.join("tenants/shop")).unwrap().count() == 2);
-    let first = std::fs::read_dir(destination.join("tenant-settings")).unwrap().map(|it| it.unwrap().file_name()).min();
-    let report = restore(&Site::prepare(1, &[]), 0, destination, &["--tenants-of", first.unwrap().to_str().unwrap()]);
-    assert!(!report.unwrap().contains("Tenant shop"));
+    until_settings(destination, |saved| {
+        let shop = saved["tenants"].as_array().unwrap().iter().find(|it| it["name"] == "shop");
+        shop.is_some_and(|it| it["deleted_ms"].is_null() && it["branch"].as_u64() > Some(originals))
+    });
+    until("the tenant is saved again", || run(destination, &["backup", "verify", "--all", "--from", "."]).0.success());
+    copy.cluster.kill(0);
+    let mut restored = 0;
+    for branch in std::fs::read_dir(destination.join("tenant-settings")).unwrap() {
+        let mut new = Site::prepare(1, &[]);
+        let branch = branch.unwrap().file_name();
+        if restore(&new, 0, destination, &["--cluster", branch.to_str().unwrap()]).unwrap().contains("Tenant shop") {
+            new.cluster.start_all().await;
+            assert_eq!(new.get("shop", "key"), "common");
+            restored += 1;
+        }
+    }
+    assert_eq!(restored, 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]

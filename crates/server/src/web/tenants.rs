@@ -5,6 +5,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use http::{Method, Request, Response, StatusCode, header};
 use kontiki_code_size::ColdSort;
 use kontiki_kv::Member;
@@ -139,6 +141,7 @@ async fn answer(server: &Arc<Server>, request: Request<Body>) -> Result<Value, S
         (&Method::GET, []) => return list(server, host.as_deref()).await,
         (&Method::GET, [name]) => (existing(name)?, Ok(find(&*existing(name)?, name).await?)),
         (&Method::GET, [name, "auth"]) => return show_auth(&existing(name)?, name).await,
+        (&Method::GET, [name, "history"]) => return show_history(&existing(name)?, name).await,
         (&Method::PUT, [name]) => {
             let change = certificates::checked(server, read::<Change>(body).await?)?;
             let host = founded(name).await?;
@@ -207,6 +210,13 @@ async fn show_auth(host: &Arc<Host>, name: &str) -> Result<Value, Status> {
     let tenant = host.visit(find(host, name).await?).await.map_err(errors::tenant)?;
     tenant.store().read_barrier().await.map_err(errors::store)?;
     Ok(json!({ "enabled": tenant.store().auth_enabled() }))
+}
+
+/// Lets a restore find out which backups are from the tenant's own past.
+async fn show_history(host: &Arc<Host>, name: &str) -> Result<Value, Status> {
+    let record = find(host, name).await?;
+    let id = format!("{:x}", record.id);
+    Ok(json!({ "id": id, "timelines": STANDARD.encode(host.known_timelines(record).await.encode()) }))
 }
 
 /// Gives a tenant's root the password in the body.

@@ -250,7 +250,7 @@ impl Visit {
         let mut world = self.world.lock();
         let elsewhere = world.elsewhere.as_ref().zip(value.as_ref());
         if let Some((_, value)) = elsewhere.filter(|(elsewhere, value)| elsewhere.values.contains(*value)) {
-            if fetched.claims_history && header.cluster_id == former.id && value.starts_with(&owner_mark(former.id)) {
+            if header.cluster_id == former.id && value.starts_with(&owner_mark(former.id)) {
                 world.restored_wrongly = Some(format!("{:x} is restored with {value:?} of another history", former.id));
             }
         } else if let Some(written) =

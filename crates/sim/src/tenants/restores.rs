@@ -9,7 +9,7 @@ use kontiki_etcd_recovery::names::{BackupName, RepositoryName};
 use kontiki_etcd_recovery::plan::Target;
 use kontiki_etcd_recovery::tenants::TenantBackups;
 use kontiki_etcd_recovery::tenants::restore::{Request, RestorePoint, TenantPlan, replay};
-use kontiki_history::{History, Place};
+use kontiki_history::Place;
 use kontiki_kv::{RangeRequest, Reader};
 use kontiki_store::tenants::{Host, Record, RestoredSettings, lineage, replay_snapshot};
 use kontiki_store::{SnapshotFile, SnapshotHeader};
@@ -38,8 +38,6 @@ pub struct Fetched {
     has_auth: bool,
     /// False if the command warns that changes of users and roles may be missing.
     claims_roles: bool,
-    /// False if it warns that the files may be from another history.
-    pub claims_history: bool,
 }
 
 /// Restores a random point of the backups under a name. `tenant` has that name now.
@@ -78,21 +76,14 @@ pub async fn fetch(
             Request { name: &name, owner: owner.as_ref(), own_cluster, backup: None, cluster: None, target, now };
         read(&destination, listed, &request)
     });
-    let (mut fetched, places) = fetched.await.ok()??;
-    if let Some(tenant) = tenant.filter(|_| !places.is_empty()) {
-        match history_of(member, tenant).await {
-            Some(history) if !history.descends_from(&places) => return None,
-            history => fetched.claims_history = history.is_some(),
-        }
+    let (fetched, places) = fetched.await.ok()??;
+    if let Some(tenant) = tenant.filter(|_| !places.is_empty())
+        && !member.known_timelines(member.record(tenant.id)?).await.descends_from(&places)
+    {
+        return None;
     }
     check(&mut world.lock(), &fetched, tenant);
     Some(fetched)
-}
-
-async fn history_of(member: &Arc<Host>, tenant: &Record) -> Option<History> {
-    let open = member.enter(member.record(tenant.id)?).await.ok()?;
-    open.store().read_barrier().await.ok()?;
-    Some(open.store().timelines())
 }
 
 /// Also returns the places from which the tenant must descend.
@@ -135,18 +126,7 @@ pub fn read_point(point: &RestorePoint, settings: Option<RestoredSettings>, now:
     replay_snapshot(&snapshot, &mut inspect, &disk, Path::new(SCRATCH)).expect("the snapshot is intact");
     let directory = point.repository.name;
     let base = point.chain.base.name;
-    Some(Fetched {
-        snapshot,
-        settings,
-        value,
-        directory,
-        base,
-        target: point.target,
-        roles,
-        has_auth,
-        claims_roles,
-        claims_history: true,
-    })
+    Some(Fetched { snapshot, settings, value, directory, base, target: point.target, roles, has_auth, claims_roles })
 }
 
 fn check(world: &mut World, fetched: &Fetched, tenant: Option<&Record>) {
@@ -163,7 +143,7 @@ fn check(world: &mut World, fetched: &Fetched, tenant: Option<&Record>) {
     }
     if let Some(elsewhere) = &world.elsewhere {
         // Only a tenant that is served can say which history is its own.
-        if tenant.is_none_or(|tenant| tenant.id != id) || !fetched.claims_history {
+        if tenant.is_none_or(|tenant| tenant.id != id) {
             return;
         }
         if let Some(role) = fetched.roles.iter().find(|role| elsewhere.roles.contains(&(id, (*role).clone()))) {

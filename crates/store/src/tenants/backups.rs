@@ -1,11 +1,13 @@
 //! Keeps the [backup tokens](crate::backup_tokens) of tenants in the tenant directory, and connects the change log.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use kontiki_history::History;
 use kontiki_kv::{Command, OperationError, TxnRequest};
 use serde::{Deserialize, Serialize};
 
+use super::Record;
 use super::error::TenantError;
 use super::host::Host;
 use super::open_tenant::Observer;
@@ -64,6 +66,19 @@ impl Host {
         let store = self.directory().await?.store;
         store.read_barrier().await?;
         Ok(store.timelines())
+    }
+
+    /// The timelines through which a tenant is known to have gone. With a quorum, they cover every change that was complete
+    /// before the call. Otherwise they end earlier, or are empty, so they can prove a descent but not rule one out.
+    pub async fn known_timelines(&self, record: Arc<Record>) -> History {
+        let id = record.id;
+        let Ok(tenant) = self.visit(record).await else {
+            return self.replica(id).saved_place.map(History::ending_at).unwrap_or_default();
+        };
+        if let Err(problem) = tenant.store().read_barrier().await {
+            tracing::debug!(%problem, "reporting only the timelines that this member has applied");
+        }
+        tenant.store().timelines()
     }
 
     /// Makes sure that the tenant directory's present timeline is from a leader that is running now. False if the directory
