@@ -191,8 +191,13 @@ async fn a_copy_of_a_directory_runs_neither_beside_its_store_nor_after_it() {
     client.raw(Space::Plain).put("key", "value").await.unwrap();
     twin.refuses(&[], "is a copy of the data directory of store 1");
 
-    // A store has told the others of its start before it has a timestamp.
+    // The store may lead placement, and the others then hear of its start only when they ask. One that starts asks at once.
     until_health(store, "true");
+    stores[1].end(Signal::TERM);
+    stores[1].start(&[]);
+    stores[1].until_ready();
+    until_health(&stores[1], "true");
+    let store = &mut stores[0];
     store.end(Signal::KILL);
     std::fs::remove_dir_all(store.data_dir()).unwrap();
     copy(&twin.data_dir(), &store.data_dir());
