@@ -12,6 +12,7 @@ use kontiki_kv::standby::{Action, Replay, Revision, Role};
 
 use super::compare::check_last_revision;
 use super::error::StandbyError;
+use super::history::Continuity;
 use super::pair::Pair;
 use super::remote::{CallError, Remote, Watch, Watched};
 use super::{etcd, history};
@@ -39,6 +40,8 @@ pub(super) struct Changes<'p, R: Remote> {
     start: i64,
     /// True once the source has delivered that revision, and it has passed [`check_last_revision`].
     is_start_checked: bool,
+    /// What the source's history says about the standby's.
+    pub continuity: Continuity,
     /// The standby's revision.
     pub replayed: i64,
     /// The last revision that has arrived.
@@ -63,13 +66,14 @@ impl<'p, R: Remote> Changes<'p, R> {
         // That revision also shows whether the source still has the standby's history.
         let watch = pair.source.watch(revision).await.map_err(StandbyError::at_source)?;
         // After the watch was opened, which a source that is replaced later would break.
-        history::advance(pair, epoch).await?;
+        let continuity = history::advance(pair, epoch).await?;
         Ok(Changes {
             pair,
             epoch,
             prefix: prefix.clone(),
             start: revision,
             is_start_checked: revision == 1, // a store begins at this revision, which has no change
+            continuity,
             replayed: revision,
             received: revision,
             waiting: VecDeque::new(),

@@ -320,9 +320,14 @@ impl<R: Remote> Follower<'_, R> {
         let revision = self.pair.state().await?.revision;
         self.progress.replayed(revision);
         let mut changes = Changes::after(self.pair, record.epoch, &record.prefix, revision).await?;
-        // The watch notices a rolled-back source by the standby's last revision. That revision may belong to another
+        // Without a recorded history, only a comparison shows that the source has not been rolled back.
+        let is_unproven = self.pair.role == Role::Standby && changes.continuity == history::Continuity::Unknown;
+        // If the operator wants no comparisons, the standby's last revision has to do. That revision may belong to another
         // customer, and it has no change if a restore has bumped the source to it.
-        if !record.prefix.is_empty() || !changes.check_start().await? {
+        if is_unproven && self.options.compare_interval.is_some()
+            || !record.prefix.is_empty()
+            || !changes.check_start().await?
+        {
             let began = self.pair.clock.now();
             compare(self.pair, &record.prefix, revision, Pace::Full).await?;
             let now = self.pair.clock.now();

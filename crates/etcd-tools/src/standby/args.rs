@@ -60,7 +60,8 @@ pub(super) struct FollowArgs {
     /// the same in both directions
     #[arg(long, requires = "isolated_etcd", conflicts_with = "prefix")]
     pub keep_way_back: bool,
-    /// Pause between two comparisons of all keys. 0 disables the comparisons
+    /// Pause between two comparisons of all keys. 0 disables the comparisons, including the one after each
+    /// reconnection to an etcd. Use it only if the source is never restored from a backup
     #[arg(long, default_value = "5m", value_name = "DURATION", value_parser = goflags::duration)]
     pub compare_interval: Duration,
     /// Resynchronize even if the source has compacted its history and has lost most of the standby's keys. Without

@@ -2,8 +2,8 @@
 
 use rustix::process::Signal;
 
-use super::replication::{Replication, assert_contains, fails, succeeds, two_clusters};
-use crate::support::Cluster;
+use super::replication::{Replication, Store, assert_contains, fails, succeeds, two_clusters};
+use crate::support::{Cluster, until};
 
 /// Returns the path of a new snapshot of the source.
 fn back_up(replication: &Replication) -> String {
@@ -110,4 +110,50 @@ async fn a_rebuilt_source_is_noticed_although_it_has_made_the_same_key_and_compa
     source.ctl("compact 5");
     assert_contains(&fails(&replication.command("standby follow")), "rebuilt");
     assert_eq!(standby.ctl("get /precious"), "/precious\n1\n");
+}
+
+/// At feature level 0, a source records no history, like an etcd.
+async fn source_without_history() -> (Cluster, Cluster, Replication) {
+    let first = Cluster::start(1, &["--hold-feature-level"]).await;
+    let second = Cluster::start(1, &[]).await;
+    let replication = Replication::new(&Store::of(&first), &Store::of(&second));
+    (first, second, replication)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_source_without_a_history_is_compared_although_its_last_revision_is_the_same() {
+    let (mut first, _second, replication) = source_without_history().await;
+    let Replication { source, standby, .. } = &replication;
+    source.ctl("put /precious 1");
+    source.ctl("put /heartbeat 1");
+    let mut follower = replication.follow("--compare-interval=1h");
+    follower.signal(Signal::STOP);
+    first.kill(0);
+    std::fs::remove_dir_all(first.data_dir(0)).unwrap();
+    first.start_member(0).await;
+    for key in ["/other", "/heartbeat", "/new"] {
+        source.ctl(&format!("put {key} 1"));
+    }
+    follower.signal(Signal::CONT);
+    assert!(!follower.ended().success());
+    assert_eq!(standby.ctl("get / --prefix"), "/heartbeat\n1\n/precious\n1\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_source_without_a_history_that_has_lost_most_keys_is_followed_only_on_request() {
+    let (_first, _second, replication) = source_without_history().await;
+    let Replication { source, standby, .. } = &replication;
+    source.ctl("put /old/a 1");
+    source.ctl("put /old/b 1");
+    replication.follow("").end(Signal::TERM);
+    source.ctl("del /old --prefix");
+    (0..2).for_each(|_| drop(source.ctl("put /new 1")));
+    source.ctl("compact 5");
+
+    let mut follower = replication.start_follower("");
+    until("the follower asks", || std::fs::read_to_string(replication.log()).unwrap().contains("--assume-same-source"));
+    follower.end(Signal::TERM);
+    assert_eq!(standby.ctl("get /old --prefix --keys-only").split_whitespace().count(), 2);
+    let _follower = replication.follow("--assume-same-source");
+    replication.wait_until_equal();
 }
