@@ -5,7 +5,7 @@ use kontiki_kv::standby::{Action, Peer, Phase, Record, Role, Status, TEXT_BYTES_
 
 use super::compare::{Pace, compare};
 use super::error::{StandbyError, shown};
-use super::etcd::{has_taken_over, is_marked, remove_successor_markers, unmark_source};
+use super::etcd::{has_taken_over, has_taken_over_from, is_marked, remove_successor_markers, unmark_source};
 use super::fence;
 use super::follow::FollowOptions;
 use super::pair::Pair;
@@ -85,7 +85,8 @@ async fn attach_kontiki<R: Remote>(pair: &Pair<R>, options: &FollowOptions) -> R
         }
     }
     // After the cutover, that marker would look like a forced promotion over this standby.
-    if options.reverses && has_taken_over(&pair.source).await? {
+    let is_over_own_id = !pair.is_import && has_taken_over_from(&pair.source, target.cluster_id).await?;
+    if is_over_own_id || options.reverses && has_taken_over(&pair.source).await? {
         return Err(StandbyError::Contested);
     }
     begin(pair, &target, head, prefix).await

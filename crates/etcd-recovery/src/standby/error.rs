@@ -66,6 +66,11 @@ pub enum StandbyError {
     )]
     ForeignFence,
     #[error(
+        "another standby has taken over keys with this prefix, or is doing so. If its cutover was interrupted, run \
+         `kontiki standby abort` for it. If the prefix has been given to a new customer since, delete the source's role {0}"
+    )]
+    PrefixClaimed(String),
+    #[error(
         "the target (--to) already has keys, history, leases, users or roles. A standby must start as a new cluster \
          or tenant, because it takes all of these from its source"
     )]

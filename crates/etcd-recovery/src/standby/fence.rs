@@ -1,18 +1,17 @@
 //! Stops the writes to a source, and finds out whether it still has clients.
 //!
 //! A whole store is fenced with a CORRUPT alarm, which also stops deletions, compactions and the expiry of leases. That
-//! would stop the other customers of a shared etcd, so a prefix is fenced by revoking the permissions within it.
+//! would stop the other customers of a shared etcd, so a prefix has [its own kind of fence](super::prefix_fence).
 
 use std::time::Duration;
 
 use kontiki_kv::standby::{Fence, Record, Request};
-use kontiki_kv::{Alarm, AuthCommand, Command, ROOT};
+use kontiki_kv::{Alarm, Command};
 
 use super::error::StandbyError;
 use super::pair::Pair;
-use super::reads::accounts_of;
 use super::remote::{Activity, CallError, Remote};
-use super::{etcd, scope};
+use super::{etcd, prefix_fence};
 use crate::bug::{self, planted};
 
 /// An etcd without streams has no clients if it receives no request for this long.
@@ -60,7 +59,7 @@ pub(super) async fn check_no_other<R: Remote>(pair: &Pair<R>, record: &Record) -
 /// Stops the writes to the source. Can be repeated.
 pub(super) async fn raise<R: Remote>(pair: &Pair<R>, record: &Record) -> Result<(), StandbyError> {
     if !record.prefix.is_empty() {
-        return change_permissions(pair, &record.prefix, false).await;
+        return prefix_fence::raise(pair, record).await;
     }
     set(&pair.source, Fence::of(record.epoch), true).await.map_err(StandbyError::at_source)?;
     // Of two standbys that raise their fences at the same time, at least one sees the other's.
@@ -72,7 +71,7 @@ pub(super) async fn raise<R: Remote>(pair: &Pair<R>, record: &Record) -> Result<
 /// Each cutover has its own fence, so a request of this call that arrives late cannot lift that of a later one.
 pub(super) async fn lift<R: Remote>(pair: &Pair<R>, record: &Record) -> Result<(), StandbyError> {
     if !record.prefix.is_empty() {
-        return change_permissions(pair, &record.prefix, true).await;
+        return prefix_fence::lift(pair, record).await;
     }
     for fence in raised(&pair.source).await.map_err(StandbyError::at_source)? {
         if record.has_cutover_of(fence) {
@@ -80,32 +79,6 @@ pub(super) async fn lift<R: Remote>(pair: &Pair<R>, record: &Record) -> Result<(
         }
     }
     Ok(())
-}
-
-/// The standby's copy of the roles says what to revoke and to grant again. It does not change during a cutover.
-async fn change_permissions<R: Remote>(pair: &Pair<R>, prefix: &[u8], grant: bool) -> Result<(), StandbyError> {
-    let accounts = accounts_of(&pair.standby).await.map_err(StandbyError::at_standby)?;
-    // After a promotion, the customer may have added permissions that belong to somebody else in the source.
-    for (role, permissions) in scope::accounts_of(prefix, accounts).roles.into_iter().filter(|(role, _)| role != ROOT) {
-        for permission in permissions {
-            let role = role.clone();
-            let change = match grant {
-                true => AuthCommand::RoleGrantPermission { role, permission },
-                false => AuthCommand::RoleRevokePermission { role, range: permission.range },
-            };
-            match pair.source.write(&Command::Auth(change)).await {
-                Ok(_) | Err(CallError::AlreadyDone) => {}
-                Err(error) => return Err(StandbyError::at_source(error)),
-            }
-        }
-    }
-    Ok(())
-}
-
-/// True if the source grants a permission within the prefix.
-pub(super) async fn is_prefix_open<R: Remote>(pair: &Pair<R>, prefix: &[u8]) -> Result<bool, StandbyError> {
-    let accounts = pair.source.listed_accounts().await.map_err(StandbyError::at_source)?;
-    Ok(scope::has_permissions(&scope::accounts_of(prefix, accounts)))
 }
 
 /// Describes the clients of an etcd, if it has any. The caller must make no other request to it meanwhile.

@@ -94,6 +94,11 @@ pub(super) async fn accounts_mark<R: Remote>(pair: &Pair<R>) -> Result<u64, Stan
     Ok(u64::from_be_bytes(*hash.finalize().first_chunk().expect("a digest has 32 bytes")))
 }
 
+/// The mark after this many changes of users and roles, if the source counts them.
+pub(super) fn mark_after(mark: u64, changes: u64) -> u64 {
+    mark.wrapping_add(changes << 1)
+}
+
 /// What the record has in place of a mark while the prefix is fenced. It tells later rounds about the fence, so that they
 /// need not download the source's users again.
 fn fenced_mark(mark: u64) -> u64 {

@@ -29,6 +29,7 @@ mod mirror;
 #[cfg(test)]
 mod model;
 mod pair;
+mod prefix_fence;
 mod reads;
 mod remote;
 mod reports;

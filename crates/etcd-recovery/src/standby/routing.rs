@@ -25,7 +25,7 @@ pub enum KontikiState {
     Empty,
     /// It has data, but no record: the etcd has been detached, or the flags name the wrong store.
     Unrelated,
-    /// It has no record, and was sealed after a forced promotion.
+    /// It was sealed after a forced promotion.
     Sealed,
     /// The record decides alone.
     PointsTo(Backend),
@@ -44,7 +44,7 @@ pub enum EtcdState {
     Fenced,
     /// It is marked as a standby, and may accept writes.
     Standby,
-    /// It is being promoted by force.
+    /// It is being promoted by force, or has been silent since.
     TakingOver,
     /// It has been promoted by force.
     Successor,
@@ -52,8 +52,9 @@ pub enum EtcdState {
 
 impl KontikiState {
     pub fn of(status: &Status, fences: &[Fence]) -> KontikiState {
+        let is_sealed = fences.iter().any(|fence| fence.stops_reads);
         let Some(record) = &status.record else {
-            return match fences.iter().any(|fence| fence.stops_reads) {
+            return match is_sealed {
                 true => KontikiState::Sealed,
                 false if status.is_empty => KontikiState::Empty,
                 false => KontikiState::Unrelated,
@@ -62,6 +63,7 @@ impl KontikiState {
         match (record.role, record.phase) {
             // From the drain on, writes wait at the standby for its promotion.
             (Role::Standby, Phase::Drained) => KontikiState::PointsTo(Backend::Kontiki),
+            (Role::Standby, Phase::Promoted { .. }) if is_sealed => KontikiState::Sealed,
             (Role::Standby, Phase::Promoted { .. }) => KontikiState::Promoted,
             (Role::Standby, _) | (Role::SourceOfEtcd, Phase::Promoted { .. }) => KontikiState::PointsTo(Backend::Etcd),
             (Role::SourceOfEtcd, _) => KontikiState::SourceOfEtcd,
@@ -71,7 +73,8 @@ impl KontikiState {
     /// Asks a store, and also returns its status.
     pub async fn read(kontiki: &impl Remote) -> Result<(KontikiState, Status), CallError> {
         let status = status_of(kontiki).await?;
-        let fences = if status.record.is_none() { fence::raised(kontiki).await? } else { Vec::new() };
+        let may_be_sealed = status.record.as_ref().is_none_or(|it| it.role == Role::Standby && it.is_promoted());
+        let fences = if may_be_sealed { fence::raised(kontiki).await? } else { Vec::new() };
         Ok((KontikiState::of(&status, &fences), status))
     }
 }
@@ -85,6 +88,15 @@ impl EtcdState {
             (_, false) if is_fenced => EtcdState::Fenced,
             (true, false) => EtcdState::Successor,
             (false, false) => EtcdState::Unmarked,
+        }
+    }
+
+    /// The state of an etcd that has been in this one, and does not respond now. Silence does not undo a forced promotion.
+    #[must_use]
+    pub fn when_silent(self) -> EtcdState {
+        match self {
+            EtcdState::TakingOver | EtcdState::Successor => EtcdState::TakingOver,
+            EtcdState::Silent | EtcdState::Unmarked | EtcdState::Fenced | EtcdState::Standby => EtcdState::Silent,
         }
     }
 
@@ -137,6 +149,8 @@ mod tests {
             (KontikiState::Unrelated, EtcdState::Standby, None, None),
             (KontikiState::Silent, EtcdState::Standby, etcd, None),
             (KontikiState::Promoted, EtcdState::Successor, etcd, etcd),
+            (KontikiState::Promoted, EtcdState::Successor.when_silent().when_silent(), etcd, None),
+            (KontikiState::Promoted, EtcdState::Fenced.when_silent(), None, kontiki),
             (KontikiState::Silent, EtcdState::Fenced, etcd, None),
             (KontikiState::Silent, EtcdState::Silent, etcd, None),
             (KontikiState::Empty, EtcdState::Standby, kontiki, None),

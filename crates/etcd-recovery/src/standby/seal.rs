@@ -9,10 +9,9 @@ use kontiki_kv::standby::{Action, Fence, Phase, Record, Refusal, Request, Respon
 
 use super::error::StandbyError;
 use super::pair::{Pair, check_peer, unexpected};
-use super::reads::accounts_of;
 use super::remote::Remote;
 use super::reports::{Progress, Task};
-use super::{etcd, fence, scope};
+use super::{etcd, fence, prefix_fence};
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
@@ -51,29 +50,31 @@ async fn raise<R: Remote>(pair: &Pair<R>, record: &Record) -> Result<(), Standby
         let seal = Fence::of(record.epoch).stopping_reads();
         return fence::set(&pair.source, seal, true).await.map_err(StandbyError::at_source);
     }
-    fence::raise(pair, record).await?;
-    let own = accounts_of(&pair.standby).await.map_err(StandbyError::at_standby)?;
-    let is_fenced = scope::has_permissions(&scope::accounts_of(&record.prefix, own))
-        && pair.source.listed_accounts().await.map_err(StandbyError::at_source)?.enabled
-        && !fence::is_prefix_open(pair, &record.prefix).await?;
-    if is_fenced { Ok(()) } else { Err(StandbyError::PrefixStaysOpen) }
+    prefix_fence::seal(pair, record).await
 }
 
-/// Makes one attempt for an etcd that has taken over. Its source still has the record of the replication.
+/// Makes one attempt for an etcd that has taken over.
 pub(super) async fn source_of_etcd<R: Remote>(pair: &Pair<R>) -> Result<(), StandbyError> {
     // The forced promotion may have been interrupted.
     etcd::finish_forced_promotion(&pair.standby, &*pair.clock).await?;
     let etcd = pair.standby.head().await.map_err(StandbyError::at_standby)?;
     let is_of_etcd = |record: &Record| record.role == Role::SourceOfEtcd && record.peer.cluster_id == etcd.cluster_id;
-    let record = pair.status().await?.record.filter(is_of_etcd);
-    if let Some(record) = record.filter(|record| !record.is_promoted()) {
+    let status = pair.status().await?;
+    // The record does not know an etcd that was seeded from an export, unless a follower has run since. The marker is read after
+    // the record, because no standby is set up while its source has such a marker.
+    let is_named = etcd::has_taken_over_from(&pair.standby, status.cluster_id).await?;
+    let is_replaced =
+        |record: &Record| is_of_etcd(record) && !record.is_promoted() || is_named && etcd::may_have_seeded_etcd(record);
+    if let Some(record) = status.record.filter(is_replaced) {
         // An abort could lift the fences of the record's own cutovers.
         let fences = fence::raised(&pair.source).await.map_err(StandbyError::at_source)?;
         if !fences.into_iter().any(|fence| fence.stops_reads && !record.has_cutover_of(fence)) {
             let seal = Fence::of(pair.new_epoch()).stopping_reads();
             fence::set(&pair.source, seal, true).await.map_err(StandbyError::at_source)?;
         }
-        forget_etcd(&pair.source, &record).await?;
+        if record.role == Role::SourceOfEtcd {
+            forget_etcd(&pair.source, &record).await?;
+        }
         pair.say("etcd has been promoted by force; its former source is fenced now");
     } else if fence::raised(&pair.source).await.map_err(StandbyError::at_source)?.is_empty() {
         // This may not be the source that the etcd is waiting for.

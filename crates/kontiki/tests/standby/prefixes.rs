@@ -45,7 +45,14 @@ async fn a_prefix_is_taken_over_while_the_other_customers_keep_writing() {
     let switch = format!("--switch='{}' {grant}", crate::support::program());
     assert_contains(&fails(&[replication.command("standby promote"), vec![switch]].concat()), "were changed");
 
-    replication.promote("");
+    // A password that is changed behind the fence would go on working at the standby. Other customers do not matter.
+    let new_password = |user: &str| {
+        let change = source.command(&format!("ctl user passwd {user} --interactive=false")).join(" ");
+        let switch = format!("--switch=echo word | '{}' {change}", crate::support::program());
+        [replication.command("standby promote"), vec![switch]].concat()
+    };
+    assert_contains(&fails(&new_password("a")), "were changed");
+    succeeds(&new_password("b"));
     assert_has_only_customer_a(&standby, &other_lease);
     assert_contains(&source.as_user("a:word").refuses("get /a/new"), "permission denied");
     source.as_user("b:word").ctl("put /b/new 2");
@@ -116,4 +123,37 @@ async fn a_rollback_is_noticed_even_if_the_last_revision_belongs_to_another_cust
     let follow = replication.command("standby follow --prefix=/a/ --compare-interval=0s");
     assert_contains(&fails(&follow), "differs from its source");
     assert_eq!(standby.ctl("get / --prefix"), "/a/lost\n1\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_one_standby_takes_over_a_prefix_even_if_the_other_is_copied_after_the_fence() {
+    let (first, second) = (Cluster::start(1, &[]).await, Cluster::start(1, &[]).await);
+    let (source, _) = shared(&first);
+    let into = |tenant| Replication::new(&source, &Store::of(&second).new_tenant(tenant, "").as_user("root:secret"));
+    let (chosen, late) = (into("chosen"), into("late"));
+    let _follower = chosen.follow("--prefix=/a/");
+    chosen.promote("");
+    let _follower = late.follow("--prefix=/a/k");
+    let promote = late.command("standby promote --ignore-clients");
+    assert_contains(&fails(&promote), "another standby has taken over keys with this prefix");
+
+    let claim = source.ctl("role list").lines().find(|role| role.starts_with("kontiki-fence-")).unwrap().to_owned();
+    source.ctl(&format!("role delete {claim}"));
+    succeeds(&promote);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn of_two_simultaneous_cutovers_of_a_prefix_at_most_one_succeeds() {
+    let (first, second) = (Cluster::start(1, &[]).await, Cluster::start(1, &[]).await);
+    let (source, _) = shared(&first);
+    let into = |tenant| Replication::new(&source, &Store::of(&second).new_tenant(tenant, "").as_user("root:secret"));
+    let both = [into("one"), into("other")];
+    let _followers = both.each_ref().map(|replication| replication.follow("--prefix=/a/"));
+    let commands = both.each_ref().map(|replication| replication.command("standby promote"));
+    let running = commands.map(|command| std::thread::spawn(move || attempt(&command)));
+    let results = running.map(|thread| thread.join().unwrap());
+
+    let stores = [&source, &both[0].standby, &both[1].standby];
+    let is_writable = |store: &&Store| attempt(&store.as_user("a:word").command("ctl put /a/key 2")).is_ok();
+    assert_eq!(stores.into_iter().filter(is_writable).count(), 1, "{results:?}");
 }

@@ -11,7 +11,7 @@ use crate::standby::pair::{Pair, State, check_peer};
 use crate::standby::reads::Ask;
 use crate::standby::remote::Remote;
 use crate::standby::reports::record_difference;
-use crate::standby::{etcd, fence, scope};
+use crate::standby::{etcd, fence, prefix_fence, scope};
 
 /// A comparison is repeated this often if a compaction interrupts it.
 const COMPARISONS_MAX: usize = 3;
@@ -136,6 +136,7 @@ async fn check_alarm_fence<R: Remote>(pair: &Pair<R>, terms: Terms) -> Result<()
 }
 
 async fn check_prefix_fence<R: Remote>(pair: &Pair<R>, record: &Record, terms: Terms) -> Result<(), StandbyError> {
+    prefix_fence::check_no_other(pair, record).await?;
     let all = pair.source.listed_accounts().await.map_err(StandbyError::at_source)?;
     let own = scope::accounts_of(&record.prefix, all.clone());
     let roles: Vec<String> = own.roles.into_iter().map(|(name, _)| name).filter(|name| name != ROOT).collect();
@@ -144,7 +145,7 @@ async fn check_prefix_fence<R: Remote>(pair: &Pair<R>, record: &Record, terms: T
             true => Ok(()),
             false => Err(StandbyError::CannotSeeClients(
                 "a prefix is fenced by revoking the permissions within it, but the source has none, or has \
-                 authentication disabled. Make sure that no other standby of this prefix has been promoted",
+                 authentication disabled",
             )),
         };
     }

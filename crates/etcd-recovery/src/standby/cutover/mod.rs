@@ -24,7 +24,7 @@ use super::mirror;
 use super::pair::{Pair, check_peer};
 use super::reads::Ask;
 use super::remote::{Activity, Remote};
-use super::{etcd, fence, seal};
+use super::{etcd, fence, prefix_fence, seal};
 
 /// How long a step that does not keep clients waiting is repeated.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -373,9 +373,7 @@ impl<R: Remote> Cutover<'_, R> {
         let drain = async || {
             // Permissions do not say which cutover they belong to, so a late request of an abort may have restored some.
             self.raise_fence().await?;
-            if fence::is_prefix_open(pair, &self.record.prefix).await? {
-                return Err(StandbyError::AccountsChanged);
-            }
+            prefix_fence::check_accounts(pair, &self.record).await?;
             self.changes().await?.advance_to(pair.source_head().await?.revision).await
         };
         self.in_time("draining the source", drain).await
@@ -421,6 +419,11 @@ async fn abort_epoch<R: Remote>(pair: &Pair<R>, epoch: Option<u64>) -> Result<bo
             Phase::Following if epoch.is_some() => {
                 check_peer(pair, &record).await?;
                 return fence::lift(pair, &record).await;
+            }
+            // A claim may have arrived after its cutover was aborted, and would block other standbys.
+            Phase::Following if !record.cutovers.is_empty() => {
+                check_peer(pair, &record).await?;
+                return prefix_fence::withdraw(pair, &record).await;
             }
             Phase::Copying { .. } | Phase::Following => return Ok(()),
             Phase::Fencing | Phase::Drained | Phase::Aborting => had_cutover = true,

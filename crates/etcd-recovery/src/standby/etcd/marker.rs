@@ -45,6 +45,11 @@ pub(in crate::standby) async fn has_taken_over(etcd: &impl Remote) -> Result<boo
     Ok(source_of(etcd).await?.is_some_and(|(_, has_taken_over)| has_taken_over))
 }
 
+/// The same, if the etcd's source had this cluster ID.
+pub(in crate::standby) async fn has_taken_over_from(etcd: &impl Remote, source: u64) -> Result<bool, StandbyError> {
+    Ok(source_of(etcd).await? == Some((format!("{source:016x}"), true)))
+}
+
 /// Returns when the etcd has been promoted by force. Never does for a Kontiki standby.
 pub(in crate::standby) async fn until_taken_over<R: Remote>(pair: &Pair<R>) {
     if pair.role == Role::Standby {
@@ -163,12 +168,16 @@ pub(in crate::standby) async fn check_source_is_unmarked<R: Remote>(pair: &Pair<
 /// store has replaced, whose other standbys must not take over before a follower has marked it.
 #[must_use]
 pub fn marker_for_export(cluster_id: u64, record: &Record) -> Option<String> {
-    let has_replaced_source = match (record.role, record.phase) {
+    (may_have_seeded_etcd(record) && !planted(bug::EXPORT_NOT_MARKED)).then(|| marker_of(cluster_id))
+}
+
+/// True if the exports of a store with this record are marked.
+pub(in crate::standby) fn may_have_seeded_etcd(record: &Record) -> bool {
+    match (record.role, record.phase) {
         (Role::SourceOfEtcd, _) => !record.is_promoted(),
         (Role::Standby, Phase::Promoted { takeover, .. }) => {
             takeover != Takeover::Independent && !record.peer.is_import && record.prefix.is_empty()
         }
         (Role::Standby, _) => false,
-    };
-    (has_replaced_source && !planted(bug::EXPORT_NOT_MARKED)).then(|| marker_of(cluster_id))
+    }
 }

@@ -18,8 +18,8 @@ pub use self::forced::ForcedEtcd;
 pub(super) use self::forced::finish as finish_forced_promotion;
 pub(super) use self::leases::{RENEW_EVERY, keep_renewing, mirror_leases, renew_all};
 pub(super) use self::marker::{
-    check_source_is_unmarked, has_taken_over, is_marked, marks_in, remove_successor_markers, unmark, unmark_source,
-    until_taken_over, without_markers,
+    check_source_is_unmarked, has_taken_over, has_taken_over_from, is_marked, marks_in, may_have_seeded_etcd,
+    remove_successor_markers, unmark, unmark_source, until_taken_over, without_markers,
 };
 pub use self::marker::{is_marker, marker_for_export};
 pub(super) use self::revisions::replay;

@@ -89,6 +89,16 @@ fn stale_standby() -> Scenario {
     }
 }
 
+/// The etcd is seeded from `A`, and may be promoted by force before a follower has made that known to `A`.
+fn seeded_etcd() -> Scenario {
+    Scenario {
+        setup: [commands(&[Follow, Follow], Etcd, B), commands(&[Follow, Follow, Promote], Etcd, A)].concat(),
+        menu: commands(&[Follow, Promote, Force], A, Etcd),
+        deeds: vec![Deed::SeedEtcd(A)],
+        budget: Budget { commands: 3, writes: 0, faults: 1 },
+    }
+}
+
 /// `A` may give up the etcd, be replaced by `B`, and then be pointed at the etcd by mistake.
 fn detached_etcd() -> Scenario {
     Scenario {
@@ -141,6 +151,7 @@ fn a_cutover_to_a_second_site_keeps_its_promises() {
 #[test]
 fn a_return_to_etcd_keeps_its_promises() {
     assert_safe(way_back());
+    assert_safe(seeded_etcd());
 }
 
 #[test]

@@ -108,7 +108,7 @@ async fn keep_routing(sides: &Sides, backend: &watch::Sender<Option<Backend>>) -
         if round.is_refused
             && let Ok(new) = Router::new(sides)
         {
-            router = new;
+            router = Router { etcd_state: router.etcd_state, ..new };
         }
         router.must_identify |= !has_served;
         sleep(if round.is_in_cutover { POLL_IN_CUTOVER } else { POLL }).await;
@@ -139,6 +139,7 @@ impl Router {
         // etcd writes these requests to its log, so it is asked only if its answer matters, and no faster in a cutover. The first
         // round shows whether it can be asked at all.
         if matches!(round.kontiki, KontikiState::PointsTo(_)) && !is_first {
+            self.etcd_state = EtcdState::Silent;
             return round;
         }
         if !round.is_in_cutover || Instant::now() >= self.ask_etcd_at {
@@ -150,7 +151,7 @@ impl Router {
             }
             self.etcd_problem = state.as_ref().err().map(|error| format!("etcd (--from): {error}"));
             round.is_refused |= matches!(state, Err(CallError::Rejected(_)));
-            self.etcd_state = state.unwrap_or(EtcdState::Silent);
+            self.etcd_state = state.unwrap_or(self.etcd_state.when_silent());
         }
         round.etcd = self.etcd_state;
         round.problems.extend(self.etcd_problem.clone());
