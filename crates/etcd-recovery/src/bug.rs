@@ -77,3 +77,8 @@ pub const EXPORT_NOT_MARKED: u8 = 189;
 ///
 /// Caught by `the_model_finds_each_planted_bug`.
 pub const OWN_MARKER_IGNORED: u8 = 190;
+
+/// A Kontiki store is never sealed if an etcd has been seeded from it, and promoted by force before a follower has run.
+///
+/// Caught by `the_model_finds_each_planted_bug`.
+pub const SEEDED_ETCD_IGNORED: u8 = 191;

@@ -12,6 +12,7 @@ use super::pair::{Pair, check_peer, unexpected};
 use super::remote::Remote;
 use super::reports::{Progress, Task};
 use super::{etcd, fence, prefix_fence};
+use crate::bug::{self, planted};
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
@@ -62,7 +63,8 @@ pub(super) async fn source_of_etcd<R: Remote>(pair: &Pair<R>) -> Result<(), Stan
     let status = pair.status().await?;
     // The record does not know an etcd that was seeded from an export, unless a follower has run since. The marker is read after
     // the record, because no standby is set up while its source has such a marker.
-    let is_named = etcd::has_taken_over_from(&pair.standby, status.cluster_id).await?;
+    let is_named =
+        etcd::has_taken_over_from(&pair.standby, status.cluster_id).await? && !planted(bug::SEEDED_ETCD_IGNORED);
     let is_replaced =
         |record: &Record| is_of_etcd(record) && !record.is_promoted() || is_named && etcd::may_have_seeded_etcd(record);
     if let Some(record) = status.record.filter(is_replaced) {

@@ -11,6 +11,7 @@ use super::stores::Reach;
 use super::world::{Emergency, Violation, World};
 use crate::bug::PLANTED;
 use crate::standby::etcd::marker_for_export;
+use crate::standby::etcd::may_have_seeded_etcd;
 
 pub const SAFE: &str = "every promise holds";
 pub const REPLACED: &str = "another cluster becomes the primary";
@@ -126,7 +127,10 @@ impl Search {
     fn is_possible(deed: Deed, world: &World) -> bool {
         let has_etcd = |site: Site| world[site].record.as_ref().is_some_and(|it| it.role == Role::SourceOfEtcd);
         match deed {
-            Deed::SeedEtcd(site) | Deed::DetachEtcd(site) => world.primaries() == [site] && has_etcd(site),
+            Deed::SeedEtcd(site) => {
+                world.primaries() == [site] && world[site].record.as_ref().is_some_and(may_have_seeded_etcd)
+            }
+            Deed::DetachEtcd(site) => world.primaries() == [site] && has_etcd(site),
             Deed::UseEtcd => world.is_etcd_isolated && world[Site::Etcd].accepts_writes(),
             Deed::Rebuild(site) => world.primaries() == [site] && world.emergency.is_none(),
         }
