@@ -208,7 +208,9 @@ impl Core {
         let is_complete = || (!self.is_taking_over.load(Relaxed)).then_some(());
         let late = || {
             Error::Unavailable(
-                "the recovery of the placement service has not finished: run `kontiki ranges recover` again".to_owned(),
+                "the recovery of the placement service has not finished. If `kontiki ranges recover` was \
+                 interrupted, run it again"
+                    .to_owned(),
             )
         };
         self.wait_for(&self.table_changed, deadline, is_complete).await.ok_or_else(late)

@@ -10,7 +10,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use kontiki_txn::Timestamp;
+use kontiki_txn::{Fault, Timestamp};
 
 use crate::api::{Discontinuity, DiscontinuityCause, Error, Span};
 use crate::bug::{self, planted};
@@ -36,8 +36,12 @@ pub async fn begin(core: &Core, newest: Timestamp) -> Result<(), Error> {
 }
 
 /// The same for a store that is being opened on older data. The caller writes a checkpoint before the store votes.
-pub fn begin_after_rollback(storage: &Storage) {
-    storage.writer().set(meta::takeover(), Some(encode(&(Timestamp::ZERO, 0_u64))));
+pub fn begin_after_rollback(storage: &Storage) -> Result<(), Fault> {
+    // An unfinished forced recovery has the same effect, and knows more.
+    if storage.view().get(&meta::takeover())?.is_none() {
+        storage.writer().set(meta::takeover(), Some(encode(&(Timestamp::ZERO, 0_u64))));
+    }
+    Ok(())
 }
 
 pub async fn run(core: Arc<Core>) {
