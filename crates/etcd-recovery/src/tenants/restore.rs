@@ -40,7 +40,7 @@ pub enum RestoreError {
     ChangesOfCopy { directory: String, backup: BackupName },
     #[error(
         "the tenant cannot confirm that the files in {directory} are from its own past. They may be from a copy of this \
-         cluster, or from before a rollback or a forced recovery, or the tenant may lack a quorum. To restore them \
+         cluster, or from before a rollback or a forced recovery, or the tenant may be corrupt or lack a quorum. To restore them \
          anyway, use --backup {backup}. To replay the change log, also add --latest, --time or --revision"
     )]
     OtherHistory { directory: String, backup: BackupName },

@@ -345,3 +345,26 @@ async fn snapshots_and_restores_of_the_default_tenant_say_that_they_omit_the_oth
     }
     told(site.cluster.directory(), &["check", "one"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_corrupt_tenant_is_restored_from_the_backup_that_the_refusal_names() {
+    let directory = tempfile::tempdir().unwrap();
+    let (destination, from) = (directory.path(), directory.path().display());
+    // A dormant tenant has a note with its place, which would confirm the files.
+    let mut site = Site::start(1, &[&format!("--backup-to={from}"), OFTEN, "--tenant-idle-timeout=1h"]).await;
+    let id = site.json("tenant create shop")["id"].as_str().unwrap().to_owned();
+    site.insists("ctl --tenant shop put key saved");
+    until_saved(&site, destination, "shop");
+    site.cluster.terminate(0).await;
+    let is_state = |file: &PathBuf| file.ends_with(format!("{id:0>16}/state.redb"));
+    std::fs::write(files(&site.cluster.data_dir(0)).into_iter().find(is_state).unwrap(), [7; 8_192]).unwrap();
+    site.cluster.add_flag(0, "--backup-to=".to_owned());
+    site.cluster.start_all().await;
+    site.insists("tenant show shop");
+
+    let restore = format!("tenant restore shop --from {from} --replace --latest");
+    let (_, _, error) = run(destination, &site.words(&restore));
+    let backup = error.split_once("use --backup ").expect(&error).1.split(". ").next().unwrap();
+    site.told(&format!("{restore} --backup {backup}"));
+    assert_eq!(site.get("shop", "key"), "saved");
+}
