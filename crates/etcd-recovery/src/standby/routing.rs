@@ -6,9 +6,9 @@
 use kontiki_kv::standby::{Fence, Phase, Role, Status};
 
 use super::etcd::marks_in;
-use super::fence;
 use super::pair::status_of;
 use super::remote::{CallError, Remote};
+use super::{fence, seal};
 
 /// One side of the migration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -25,7 +25,7 @@ pub enum KontikiState {
     Empty,
     /// It has data, but no record: the etcd has been detached, or the flags name the wrong store.
     Unrelated,
-    /// It was sealed after a forced promotion.
+    /// It was sealed after the forced promotion of the etcd.
     Sealed,
     /// The record decides alone.
     PointsTo(Backend),
@@ -52,9 +52,8 @@ pub enum EtcdState {
 
 impl KontikiState {
     pub fn of(status: &Status, fences: &[Fence]) -> KontikiState {
-        let is_sealed = fences.iter().any(|fence| fence.stops_reads);
         let Some(record) = &status.record else {
-            return match is_sealed {
+            return match fences.iter().any(|fence| fence.stops_reads) {
                 true => KontikiState::Sealed,
                 false if status.is_empty => KontikiState::Empty,
                 false => KontikiState::Unrelated,
@@ -63,7 +62,9 @@ impl KontikiState {
         match (record.role, record.phase) {
             // From the drain on, writes wait at the standby for its promotion.
             (Role::Standby, Phase::Drained) => KontikiState::PointsTo(Backend::Kontiki),
-            (Role::Standby, Phase::Promoted { .. }) if is_sealed => KontikiState::Sealed,
+            (Role::Standby, Phase::Promoted { .. }) if fences.contains(&seal::for_seeded_etcd(record)) => {
+                KontikiState::Sealed
+            }
             (Role::Standby, Phase::Promoted { .. }) => KontikiState::Promoted,
             (Role::Standby, _) | (Role::SourceOfEtcd, Phase::Promoted { .. }) => KontikiState::PointsTo(Backend::Etcd),
             (Role::SourceOfEtcd, _) => KontikiState::SourceOfEtcd,
@@ -136,7 +137,37 @@ pub fn route(kontiki: KontikiState, etcd: EtcdState, current: Option<Backend>) -
 
 #[cfg(test)]
 mod tests {
+    use kontiki_kv::standby::{Peer, Record, Report, Takeover};
+
     use super::*;
+
+    #[test]
+    fn the_seal_of_a_later_cutover_sends_no_client_back_to_etcd() {
+        let record = Record {
+            role: Role::Standby,
+            peer: Peer { cluster_id: 1, endpoints: String::new(), is_import: false },
+            prefix: "".into(),
+            phase: Phase::Promoted { revision: 1, takeover: Takeover::Drained },
+            epoch: 7,
+            cutovers: vec![7],
+            accounts_mark: None,
+            copied_revision: 0,
+            report: Report::default(),
+        };
+        let seals = [Fence::of(8).stopping_reads(), seal::for_seeded_etcd(&record)];
+        let status = Status {
+            cluster_id: 2,
+            revision: 1,
+            compacted: -1,
+            is_empty: false,
+            record: Some(record),
+            now_ms: 0,
+            room_bytes: 0,
+            request_bytes_max: 0,
+        };
+        let states = seals.map(|seal| KontikiState::of(&status, &[seal]));
+        assert_eq!(states, [KontikiState::Promoted, KontikiState::Sealed]);
+    }
 
     #[test]
     fn silence_moves_no_client_and_no_client_stays_at_a_store_that_would_lose_its_writes() {

@@ -71,7 +71,10 @@ pub(super) async fn source_of_etcd<R: Remote>(pair: &Pair<R>) -> Result<(), Stan
         // An abort could lift the fences of the record's own cutovers.
         let fences = fence::raised(&pair.source).await.map_err(StandbyError::at_source)?;
         if !fences.into_iter().any(|fence| fence.stops_reads && !record.has_cutover_of(fence)) {
-            let seal = Fence::of(pair.new_epoch()).stopping_reads();
+            let seal = match record.role {
+                Role::SourceOfEtcd => Fence::of(pair.new_epoch()).stopping_reads(),
+                Role::Standby => for_seeded_etcd(&record),
+            };
             fence::set(&pair.source, seal, true).await.map_err(StandbyError::at_source)?;
         }
         if record.role == Role::SourceOfEtcd {
@@ -83,6 +86,11 @@ pub(super) async fn source_of_etcd<R: Remote>(pair: &Pair<R>) -> Result<(), Stan
         return Err(StandbyError::NotStandby);
     }
     etcd::remove_successor_markers(&pair.standby).await
+}
+
+/// The record of a promoted store cannot be removed. So this seal, unlike that of a cutover, tells proxies that an etcd is the successor.
+pub(super) fn for_seeded_etcd(record: &Record) -> Fence {
+    Fence::of(!record.epoch).stopping_reads()
 }
 
 /// Whether the standby has been promoted by force, and its source has yet to be sealed.
