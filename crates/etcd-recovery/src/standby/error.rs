@@ -67,7 +67,8 @@ pub enum StandbyError {
     ForeignFence,
     #[error(
         "another standby has taken over keys with this prefix, or is doing so. If its cutover was interrupted, run \
-         `kontiki standby abort` for it. If the prefix has been given to a new customer since, delete the source's role {0}"
+         `kontiki standby abort` for it. If that standby is permanently lost, or the prefix has been given to a new \
+         customer, delete the source's role {0}"
     )]
     PrefixClaimed(String),
     #[error(

@@ -3,6 +3,8 @@
 //! A missing permission does not say who has revoked it. So each cutover first adds a *claim*: a role without permissions whose
 //! name has the fence and the prefix. Of two standbys that claim overlapping prefixes, at least one sees the other's claim.
 
+use std::time::Duration;
+
 use kontiki_kv::standby::{Fence, Record};
 use kontiki_kv::{Accounts, AuthCommand, Command, Permission, ROOT};
 
@@ -10,9 +12,11 @@ use super::error::StandbyError;
 use super::pair::Pair;
 use super::reads::accounts_of;
 use super::remote::{CallError, Remote};
-use super::{mirror, scope};
+use super::{fence, mirror, scope};
 
 const CLAIM_PREFIX: &str = "kontiki-fence-";
+/// The time for a standby that has seen our claim to withdraw its own.
+const RIVAL_GIVES_UP: Duration = Duration::from_secs(2);
 
 fn hexadecimal(prefix: &[u8]) -> String {
     prefix.iter().map(|byte| format!("{byte:02x}")).collect()
@@ -82,6 +86,8 @@ pub(super) async fn check_no_other<R: Remote>(pair: &Pair<R>, record: &Record) -
 pub(super) async fn raise<R: Remote>(pair: &Pair<R>, record: &Record) -> Result<(), StandbyError> {
     change(pair, AuthCommand::RoleAdd { name: claim_of(record) }).await?;
     check_no_other(pair, record).await?;
+    // A cutover of the whole store raises its fence before it checks the roles, so one of the two sees the other.
+    fence::check_no_other(pair, record).await?;
     revoke(pair, record).await
 }
 
@@ -110,18 +116,22 @@ pub(super) async fn withdraw<R: Remote>(pair: &Pair<R>, record: &Record) -> Resu
     Ok(())
 }
 
-/// Withdraws the claims, and grants the permissions again unless another standby claims them.
+/// Grants the permissions again unless another standby claims them, and withdraws the claims.
 pub(super) async fn lift<R: Remote>(pair: &Pair<R>, record: &Record) -> Result<(), StandbyError> {
-    // In this order, so that of two standbys that give up, the later one grants the permissions.
-    withdraw(pair, record).await?;
-    if let Some(role) = claims(pair, record).await?.foreign.first() {
-        pair.warn(format!("the prefix stays fenced, because another standby claims it with the role {role:?}"));
-        return Ok(());
+    if !claims(pair, record).await?.foreign.is_empty() {
+        // First, so that two standbys that give up do not wait for each other.
+        withdraw(pair, record).await?;
+        pair.sleep(RIVAL_GIVES_UP).await;
+        if let Some(role) = claims(pair, record).await?.foreign.first() {
+            pair.warn(format!("the prefix stays fenced, because another standby claims it with the role {role:?}"));
+            return Ok(());
+        }
     }
+    // Until the claim is gone, no other standby revokes what this grants.
     for (role, permission) in permissions(&record.prefix, own_accounts(pair).await?) {
         change(pair, AuthCommand::RoleGrantPermission { role, permission }).await?;
     }
-    Ok(())
+    withdraw(pair, record).await
 }
 
 /// True if the source grants a permission within the prefix.
@@ -130,22 +140,34 @@ async fn is_open<R: Remote>(pair: &Pair<R>, prefix: &[u8]) -> Result<bool, Stand
     Ok(scope::has_permissions(&scope::accounts_of(prefix, accounts)))
 }
 
+/// Whether the source's accounts would give the standby its `own` ones, were it not for the fence.
+fn are_same(prefix: &[u8], own: &Accounts, all: Accounts) -> bool {
+    let present = scope::accounts_of(prefix, scope::with_permissions_of(own, all));
+    present.enabled == own.enabled && present.users == own.users && present.roles == own.roles
+}
+
+fn without_passwords(mut accounts: Accounts) -> Accounts {
+    accounts.users.iter_mut().for_each(|(_, password, _)| *password = None);
+    accounts
+}
+
 /// Fails if anything but the fence has changed the users and roles of the prefix since the standby has copied them.
 pub(super) async fn check_accounts<R: Remote>(pair: &Pair<R>, record: &Record) -> Result<(), StandbyError> {
-    if is_open(pair, &record.prefix).await? {
+    let prefix = &record.prefix;
+    let own = own_accounts(pair).await?;
+    let listed = without_passwords(pair.source.listed_accounts().await.map_err(StandbyError::at_source)?);
+    let is_open = scope::has_permissions(&scope::accounts_of(prefix, listed.clone()));
+    if is_open || !are_same(prefix, &without_passwords(own.clone()), listed) {
         return Err(StandbyError::AccountsChanged);
     }
-    let own = own_accounts(pair).await?;
-    let changes = 1 + permissions(&record.prefix, own.clone()).len() as u64;
-    let mark = mirror::accounts_mark(pair).await?;
     // This saves a snapshot, which is the only way to read the password hashes of an etcd.
+    let changes = 1 + permissions(prefix, own.clone()).len() as u64;
+    let mark = mirror::accounts_mark(pair).await?;
     if record.accounts_mark.is_some_and(|copied| mirror::mark_after(copied, changes) == mark) {
         return Ok(());
     }
     let all = accounts_of(&pair.source).await.map_err(StandbyError::at_source)?;
-    let present = scope::accounts_of(&record.prefix, scope::with_permissions_of(&own, all));
-    let is_same = present.enabled == own.enabled && present.users == own.users && present.roles == own.roles;
-    if is_same { Ok(()) } else { Err(StandbyError::AccountsChanged) }
+    if are_same(prefix, &own, all) { Ok(()) } else { Err(StandbyError::AccountsChanged) }
 }
 
 #[cfg(test)]

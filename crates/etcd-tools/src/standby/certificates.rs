@@ -51,6 +51,7 @@ pub async fn risk_for_clients(source: &Context, standby: &Context) -> Option<Str
     if !uses_tls(source) {
         return None;
     }
+    let mut unchecked = None;
     for name in [None].into_iter().chain(PROXY_NAMES.map(Some)) {
         let at_source = join_all(source.settings.endpoints.iter().map(|it| handshake(source, it, name))).await;
         if at_source.iter().all(|result| *result == Handshake::NotTried) {
@@ -70,10 +71,10 @@ pub async fn risk_for_clients(source: &Context, standby: &Context) -> Option<Str
                     ));
                 }
                 Handshake::NotTried => {
-                    return Some(format!("the certificate of {endpoint} was not checked, because it does not respond"));
+                    unchecked = Some(endpoint);
                 }
             }
         }
     }
-    None
+    unchecked.map(|endpoint| format!("the certificate of {endpoint} was not checked, because it does not respond"))
 }

@@ -113,7 +113,7 @@ async fn abort(AbortArgs { standby_is_gone, sides }: &AbortArgs) -> Result<(), F
             true => "Lifted the fence: the source accepts writes again. Never start the standby again.\n",
             false => {
                 "The source has no alarm from a cutover. If the standby had a --prefix, grant the permissions within that \
-                      prefix again.\n"
+                      prefix again, and delete its role kontiki-fence-ID-PREFIX.\n"
             }
         });
     }

@@ -157,3 +157,25 @@ async fn of_two_simultaneous_cutovers_of_a_prefix_at_most_one_succeeds() {
     let is_writable = |store: &&Store| attempt(&store.as_user("a:word").command("ctl put /a/key 2")).is_ok();
     assert_eq!(stores.into_iter().filter(is_writable).count(), 1, "{results:?}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_resumed_cutover_of_a_prefix_notices_a_deleted_role_and_a_cutover_of_the_whole_store() {
+    let (first, second) = (Cluster::start(1, &[]).await, Cluster::start(1, &[]).await);
+    let (source, _) = shared(&first);
+    let into = |tenant| Replication::new(&source, &Store::of(&second).new_tenant(tenant, "").as_user("root:secret"));
+    let (of_a, of_b, whole) = (into("a"), into("b"), into("whole"));
+    let _followers = [of_a.follow("--prefix=/a/"), of_b.follow("--prefix=/b/"), whole.follow("")];
+    let interrupt = |replication: &Replication| {
+        let promote = [replication.command("standby promote"), vec!["--switch=kill -9 $PPID".to_owned()]].concat();
+        attempt(&promote).unwrap_err();
+    };
+
+    interrupt(&of_b);
+    source.ctl("role delete b");
+    assert_contains(&fails(&of_b.command("standby promote")), "were changed");
+
+    interrupt(&of_a);
+    interrupt(&whole);
+    assert_contains(&fails(&of_a.command("standby promote")), "the cutover of another standby");
+    assert_contains(&of_a.standby.refuses("put /a/key 2"), "standby");
+}
