@@ -36,7 +36,7 @@ mod downgrade;
 mod duties;
 mod fencing;
 mod leadership;
-mod leases;
+pub(crate) mod leases;
 mod level;
 mod members;
 mod snapshots;

@@ -13,7 +13,7 @@ use crate::link::Applied;
 use crate::standby::Mode;
 
 /// The longest time to live of a lease in seconds, as in etcd.
-const LEASE_TTL_MAX: i64 = 9_000_000_000;
+pub(crate) const LEASE_TTL_MAX: i64 = 9_000_000_000;
 /// How long to wait before a renewal is repeated while a record about the lease is being written or withdrawn.
 const RENEW_AGAIN: Duration = Duration::from_millis(20);
 

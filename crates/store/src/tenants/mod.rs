@@ -32,6 +32,7 @@
 //! | `usage` | what monitoring reads about each tenant |
 //! | `backup_age` | how far a tenant's backups lag behind its data |
 //! | `duties` | the deadlines of the tenants' background work |
+//! | `retention` | removes deleted tenants after their retention period |
 //! | `leaders` | spreads the leaderships over the members |
 //!
 //! This module is internal to the program `kontiki`: its items can change in any version.
@@ -60,6 +61,7 @@ mod pool;
 mod ports;
 pub(crate) mod recovered;
 mod restored_settings;
+mod retention;
 mod saved_settings;
 mod site;
 mod slot;
