@@ -147,6 +147,7 @@ fn begin(store: Store, mut options: ServerOptions, tenants: TenantOptions) -> Re
         }
     }
     serving.run(Box::pin(ports.follow(Arc::clone(&server))));
+    serving.run(Box::pin(crate::tenant_status::watch_opening(server.store.clone(), server.is_opening_overdue.clone())));
     serving.run(Box::pin(crate::duties::watch(Arc::clone(&server))));
     serving.run(Box::pin(crate::web::health::offer(Arc::clone(&server))));
     serving.run(Box::pin(crate::web::health::try_certificates(Arc::clone(&server))));

@@ -1,11 +1,18 @@
 //! What a member's status says about the other tenants.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use kontiki_code_size::ColdSort;
 use kontiki_health::notice::Notice;
 use kontiki_store::Store;
-use kontiki_store::tenants::Host;
+use kontiki_store::tenants::{Host, Tenants};
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+/// How long a member may take to open its tenants and read their directory before its status says so.
+const OPENING_MAX: Duration = Duration::from_secs(20);
+const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// The result of the last look at all tenants. A look takes too long to repeat it for each request.
 #[derive(Debug, Default)]
@@ -42,8 +49,12 @@ impl TenantStatus {
     }
 
     /// The notices for the member's status.
-    pub fn notices(&self, cluster: &Store) -> Vec<Notice> {
+    pub fn notices(&self, cluster: &Store, is_opening_overdue: bool) -> Vec<Notice> {
         let mut notices = self.troubles.clone();
+        if is_opening_overdue && notices.is_empty() {
+            let text = "has not finished opening its tenants, so their health is unknown";
+            notices.push(Notice::TenantsUnserved(text.to_owned()));
+        }
         // The last look is trusted only to show that nothing is moving. Voters that have been demoted since then would
         // look like a lost quorum.
         if !moving(&self.voter_sets, cluster).is_empty() {
@@ -51,6 +62,25 @@ impl TenantStatus {
             notices.extend(moving_now(cluster).into_iter().map(notice));
         }
         notices
+    }
+}
+
+/// Keeps the status from being silent about tenants that the member never gets to look at. Ends when they are known.
+pub(crate) async fn watch_opening(cluster: Store, is_overdue: watch::Sender<bool>) {
+    let Some(tenants) = cluster.tenants() else { return };
+    let mut deadline = Instant::now() + OPENING_MAX;
+    loop {
+        let is_founded = tenants.are_founded();
+        let is_unknown = tenants.are_unknown();
+        if !is_unknown {
+            deadline = Instant::now() + OPENING_MAX;
+        }
+        // Without a quorum the directory cannot be read, and the status says so already.
+        is_overdue.send_replace(Instant::now() >= deadline && has_leader(&cluster));
+        if is_founded && !is_unknown {
+            return;
+        }
+        tokio::time::sleep(LOOK_EVERY).await;
     }
 }
 
@@ -75,14 +105,25 @@ fn moving_now(cluster: &Store) -> Vec<Moving> {
     host.map(|host| moving(&host.figures().voter_sets, cluster)).unwrap_or_default()
 }
 
+fn has_leader(cluster: &Store) -> bool {
+    cluster.leadership().borrow().leader.is_some()
+}
+
 fn voters(cluster: &Store) -> Vec<u64> {
     let mut ids: Vec<u64> = cluster.members().iter().filter(|member| !member.is_learner).map(|it| it.id).collect();
     ids.cold_sort();
     ids
 }
 
-/// Whether a tenant that is still applying a membership change would lose its quorum if this member stopped.
+/// Whether a tenant that is still applying a membership change may lose its quorum if this member stopped.
 pub(crate) fn is_needed_by_tenants(cluster: &Store) -> bool {
     // With fewer voters, waiting does not help: the cluster never tolerates the loss of one.
-    voters(cluster).len() >= 3 && moving_now(cluster).iter().any(|moving| cluster.is_needed_by(&moving.voters))
+    if voters(cluster).len() < 3 {
+        return false;
+    }
+    if cluster.tenants().as_ref().is_some_and(Tenants::are_unknown) {
+        // Without a leader, there is no quorum to protect, and the tenants stay unknown.
+        return has_leader(cluster);
+    }
+    moving_now(cluster).iter().any(|moving| cluster.is_needed_by(&moving.voters))
 }

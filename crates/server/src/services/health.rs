@@ -5,6 +5,7 @@ use kontiki_api::health::{HealthCheckRequest, HealthCheckResponse};
 use kontiki_etcd_health::peers::PEER_SERVICE;
 use kontiki_etcd_health::tenants::TENANTS_SERVICE;
 use kontiki_raft::NodeId;
+use kontiki_store::tenants::Tenants;
 use tonic::Status;
 
 use crate::grpc::{self, MessageReader, ResponseStream};
@@ -14,8 +15,10 @@ use crate::shared::Server;
 
 /// Adds the services that exist only for clients of the default tenant: [`TENANTS_SERVICE`] and [`PEER_SERVICE`].
 pub(crate) fn check_at(server: &Server, request: HealthCheckRequest) -> Result<HealthCheckResponse, Status> {
-    let host = || server.store.tenants().and_then(|tenants| tenants.running());
-    if request.service == TENANTS_SERVICE && host().is_some_and(|host| host.serves_tenants()) {
+    // Commands ask in order to warn that they leave tenants out, so unknown tenants count.
+    let may_serve =
+        |tenants: Tenants| tenants.are_unknown() || tenants.running().is_some_and(|host| host.serves_tenants());
+    if request.service == TENANTS_SERVICE && server.store.tenants().is_some_and(may_serve) {
         return Ok(HealthCheckResponse { status: ServingStatus::Serving as i32 });
     }
     if let Some(is_connected) = is_connected(server, &request.service) {

@@ -21,7 +21,8 @@ pub(crate) fn status(server: &Server) -> MemberStatus {
     let mut notices = server.store.notices();
     notices.extend(server.refusals.borrow().iter().cloned());
     if server.tenant.is_none() {
-        let mut of_tenants = server.tenant_status.borrow().notices(&server.store);
+        let is_opening_overdue = *server.is_opening_overdue.borrow();
+        let mut of_tenants = server.tenant_status.borrow().notices(&server.store, is_opening_overdue);
         of_tenants.retain(|notice| !notices.contains(notice)); // both may report the same disk
         notices.extend(of_tenants);
     }

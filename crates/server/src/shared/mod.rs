@@ -63,6 +63,8 @@ pub(crate) struct Server {
     pub(crate) refusals: watch::Sender<Vec<Notice>>,
     /// What is wrong with the tenants at this member. Only the default tenant's clients may see it.
     pub(crate) tenant_status: watch::Sender<TenantStatus>,
+    /// Whether the member has taken too long to open its tenants.
+    pub(crate) is_opening_overdue: watch::Sender<bool>,
     /// None for the default tenant.
     pub(crate) tenant: Option<Arc<tenant::Scope>>,
     /// Figures for the plots of the console.
@@ -184,6 +186,7 @@ impl Server {
             facts: Arc::default(),
             refusals: watch::Sender::default(),
             tenant_status: watch::Sender::default(),
+            is_opening_overdue: watch::Sender::default(),
             tenant: None,
             #[cfg(feature = "console")]
             timeline: Arc::default(),

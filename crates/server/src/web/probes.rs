@@ -5,6 +5,7 @@ use std::time::Duration;
 use http::{Method, Response, StatusCode};
 use kontiki_kv::{Alarm, KeyRange, RangeRequest};
 use kontiki_rpc_server::Body;
+use kontiki_store::tenants::Tenants;
 use tonic::Status;
 
 use super::responses::{get_expected, json, not_found, text};
@@ -27,8 +28,9 @@ pub(crate) async fn prestop(server: &Server, method: &Method) -> Response<Body> 
     let is_needed = || server.store.is_needed_for_quorum() || is_needed_by_tenants(&server.store);
     if is_needed() {
         tracing::warn!(
-            "/prestop is waiting: stopping this member would cause the cluster or some of its tenants to lose \
-             quorum, because another member is down or is still receiving their data"
+            "/prestop is waiting: stopping this member could cause the cluster or some of its tenants to lose \
+             quorum, because another member is down or is still receiving their data, or because this member is still \
+             opening its tenants"
         );
     }
     while is_needed() {
@@ -92,6 +94,10 @@ async fn read(server: &Server, serializable: bool) -> Result<(), String> {
     let told = |status: Status| status.message().to_owned();
     if !serializable {
         server.store.read_barrier().await.map_err(errors::store).map_err(told)?;
+        // The member does not vote for its tenants until they run, so a rolling restart must not move on yet.
+        if let Some(tenants) = server.store.tenants().filter(Tenants::are_founded) {
+            tenants.host().await.map_err(errors::tenant).map_err(told)?;
+        }
     }
     let any = KeyRange { key: "\0".into(), range_end: "\0".into() };
     let request = RangeRequest { range: any, limit: 1, keys_only: true, ..RangeRequest::default() };

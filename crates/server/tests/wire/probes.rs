@@ -1,5 +1,11 @@
 //! Health, version and metrics over HTTP/1.1.
 
+use std::time::Duration;
+
+use kontiki_api::rpc::StatusRequest;
+use tokio::runtime::Builder;
+use tokio::time::{sleep, timeout};
+
 use crate::harness::{Member, http};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -125,4 +131,46 @@ async fn without_a_leader_only_local_probes_pass() {
     assert!(ready.body.contains("[-]linearizable_read failed: etcdserver: "), "{}", ready.body);
     assert!(ready.body.contains("[+]serializable_read ok"), "{}", ready.body);
     member.stop().await;
+}
+
+/// Tenants are opened on a blocking thread, and this test occupies the only one.
+#[test]
+fn nothing_passes_while_the_tenants_are_opening() {
+    let runtime = Builder::new_multi_thread().worker_threads(2).max_blocking_threads(1).enable_all().build().unwrap();
+    runtime.block_on(async {
+        let members = Member::start_of_three(3).await;
+        let member = &members[0];
+        let tenants = member.store.tenants().unwrap();
+        until(async || member.get("/readyz").await.status == 200).await;
+        let (release, released) = std::sync::mpsc::channel::<()>();
+        tokio::task::spawn_blocking(move || released.recv());
+        until(async || tenants.are_founded() || tenants.found().await.is_ok()).await;
+
+        for path in ["/readyz", "/health"] {
+            until(async || member.get(path).await.body.contains("still opening its tenants")).await;
+        }
+        assert_eq!(member.get("/livez").await.status, 200);
+        let is_reported = async || {
+            let status = member.maintenance().status(StatusRequest {}).await;
+            status.is_ok_and(|status| status.get_ref().errors.concat().contains("their health is unknown"))
+        };
+        // After an election, the hook may let the member go, because the cluster had no leader.
+        let is_held = async || timeout(Duration::from_secs(4), member.get("/prestop")).await.is_err();
+        tokio::join!(until(is_reported), until(is_held));
+
+        drop(release);
+        until(async || !is_reported().await && member.get("/readyz").await.status == 200).await;
+        for member in members {
+            member.stop().await;
+        }
+    });
+}
+
+async fn until(holds: impl AsyncFn() -> bool) {
+    let waiting = async {
+        while !holds().await {
+            sleep(Duration::from_millis(100)).await;
+        }
+    };
+    timeout(Duration::from_secs(120), waiting).await.unwrap();
 }

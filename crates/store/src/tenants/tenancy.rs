@@ -139,6 +139,19 @@ impl Tenants {
         self.store.0.link.founders.borrow().is_some()
     }
 
+    /// Whether the cluster has tenants, but this member has not read the tenant directory since it started.
+    #[must_use]
+    pub fn are_unknown(&self) -> bool {
+        self.are_founded() && self.running().is_none_or(|host| *host.revision.borrow() == 0)
+    }
+
+    /// Waits until the tenants are no longer [unknown](Tenants::are_unknown). False after the request timeout.
+    pub async fn until_known(&self) -> bool {
+        let parts = &*self.store.0;
+        let read = async { self.until_running().await.until_seen(1).await };
+        !self.are_unknown() || matches!(parts.within(parts.request_timeout, read).await, Some(Ok(())))
+    }
+
     /// Waits until the cluster has tenants, perhaps for ever.
     pub async fn until_running(&self) -> Arc<Host> {
         let mut host = self.member.host.subscribe();
