@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use h2::RecvStream;
 use h2::server::SendResponse;
@@ -86,11 +87,7 @@ impl Service for Endpoint {
             // The set of calls takes the size of one future even when it is empty, so the large ones are boxed.
             let beginning = self.begin(arrival, unsent.clone(), request, respond);
             async move {
-                let rest = match beginning {
-                    Beginning::DefaultTenant(rest) => rest,
-                    Beginning::Selecting(selecting) => selecting.await,
-                };
-                if let Some(rest) = rest {
+                if let Some(rest) = beginning.rest().await {
                     rest.await;
                 }
             }
@@ -98,6 +95,14 @@ impl Service for Endpoint {
     }
 
     fn respond<'a>(&'a self, arrival: &'a Arrival, mut request: Request<Body>) -> BoxFuture<'a, Response<Body>> {
+        if !self.identifier.can_identify(arrival) && !web::is_for_monitoring(request.uri().path()) {
+            return Box::pin(async move {
+                match self.identifier.until_bindings_are_known().await {
+                    Ok(()) => self.respond(arrival, request).await,
+                    Err(status) => web::refuse(&status),
+                }
+            });
+        }
         add_name(&mut request, arrival);
         let Some(selection) = Selection::of(self.tenant, self.identifier.identify(arrival), arrival, &mut request)
         else {
@@ -111,7 +116,16 @@ impl Service for Endpoint {
 enum Beginning<'a> {
     DefaultTenant(Rest<'a>),
     /// The call continues in a new future once its tenant has admitted it, so that this future can be freed.
-    Selecting(BoxFuture<'a, Rest<'static>>),
+    Selecting(BoxFuture<'a, Rest<'a>>),
+}
+
+impl<'a> Beginning<'a> {
+    async fn rest(self) -> Rest<'a> {
+        match self {
+            Beginning::DefaultTenant(rest) => rest,
+            Beginning::Selecting(selecting) => selecting.await,
+        }
+    }
 }
 
 impl Endpoint {
@@ -122,6 +136,15 @@ impl Endpoint {
         mut request: Request<RecvStream>,
         respond: SendResponse<Bytes>,
     ) -> Beginning<'a> {
+        if !self.identifier.can_identify(arrival) {
+            return Beginning::Selecting(Box::pin(async move {
+                if let Err(status) = self.identifier.until_bindings_are_known().await {
+                    grpc::refuse(respond, &status);
+                    return None;
+                }
+                self.begin(arrival, unsent, request, respond).rest().await
+            }));
+        }
         add_name(&mut request, arrival);
         match Selection::of(self.tenant, self.identifier.identify(arrival), arrival, &mut request) {
             None => {
@@ -129,7 +152,7 @@ impl Endpoint {
             }
             Some(selection) => {
                 let selecting = tenant_call::grpc(&self.server, selection, arrival, unsent, request, respond);
-                Beginning::Selecting(Box::pin(selecting))
+                Beginning::Selecting(Box::pin(selecting.map(|rest| -> Rest<'a> { rest })))
             }
         }
     }

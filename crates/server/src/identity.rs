@@ -9,10 +9,11 @@
 //! | any other, or none | rejected | unconfined |
 //!
 //! Strict identity mode tells administrators from all other clients by its flag alone. So a stale or unreadable tenant
-//! directory never makes an administrator, and never locks one out. Bindings therefore isolate tenants only in that
-//! mode.
+//! directory never makes an administrator, and never locks one out. Without that mode, an ordinary common name must
+//! wait until the member has read the directory once, and a binding takes effect only when the member learns of it.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use kontiki_rpc_server::Arrival;
 use kontiki_store::tenants::{Bound, Host, Tenants};
@@ -85,6 +86,8 @@ pub(crate) struct Identifier {
     tenants: Option<Tenants>,
     /// The metrics listener exists for probes and scrapers, which are no administrators.
     is_for_metrics: bool,
+    /// The member has read the tenant directory, or has found that the cluster had none.
+    knows_bindings: AtomicBool,
 }
 
 impl Identifier {
@@ -93,7 +96,32 @@ impl Identifier {
             server: Arc::clone(server),
             tenants: server.store.tenants(),
             is_for_metrics: kind == ListenerKind::Metrics,
+            knows_bindings: AtomicBool::new(false),
         }
+    }
+
+    /// False if [`Identifier::identify`] could take a bound certificate for an administrator's.
+    pub fn can_identify(&self, arrival: &Arrival) -> bool {
+        self.knows_bindings.load(Ordering::Acquire)
+            || !self.server.settings.administrators.is_empty()
+            || arrival.certificate_name.as_deref().is_none_or(|name| in_certificate(name).is_some())
+    }
+
+    /// Waits until the member can identify every client.
+    pub async fn until_bindings_are_known(&self) -> Result<(), Status> {
+        // Before this, the member may not know that the cluster has tenants.
+        self.server.until_caught_up().await?;
+        if let Some(tenants) = &self.tenants
+            && !tenants.until_known().await
+        {
+            return Err(Status::unavailable(
+                "kontiki: this member has not read the tenant directory, so it cannot tell whether the certificate is \
+                 bound to a tenant: use another member, or restart this one with the administrators' common names in \
+                 --admin-cert-cn",
+            ));
+        }
+        self.knows_bindings.store(true, Ordering::Release);
+        Ok(())
     }
 
     /// Identifies a client. This never waits for the tenant directory.

@@ -83,7 +83,7 @@ pub use role::Role;
 #[cfg(feature = "rustls")]
 pub use self_signed::self_signed;
 #[cfg(feature = "rustls")]
-pub use shared_authority::shared_authority;
+pub use shared_authority::{authority_without_root, shared_authority};
 #[cfg(feature = "rustls")]
 pub use socket::TlsSocket;
 pub use usage::TlsUsage;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use kontiki_cli::url::Url;
 use kontiki_cli::{ConfigError, value_error};
 use kontiki_server::is_tenant_certificate;
-use kontiki_tls::{TlsFiles, shared_authority};
+use kontiki_tls::{TlsFiles, authority_without_root, shared_authority};
 
 use crate::flags::Settings;
 
@@ -77,16 +77,26 @@ impl IdentitySettings {
             );
             return Ok(());
         }
-        match shared_authority(client, peer) {
-            Some(ca) if peer.allowed_cn.is_empty() && peer.allowed_hostname.is_empty() => Err(value_error(
+        if !peer.allowed_cn.is_empty() || !peer.allowed_hostname.is_empty() {
+            return Ok(());
+        }
+        if let Some(ca) = shared_authority(client, peer) {
+            return Err(value_error(
                 FLAG,
                 format!(
                     "the CA {ca} is trusted for both clients and peers, directly or through an intermediate CA, so any \
                      client could connect to the peer port. Use an unrelated CA in --peer-trusted-ca-file, or list the \
                      members in --peer-cert-allowed-cn or --peer-cert-allowed-hostname"
                 ),
-            )),
-            Some(_) | None => Ok(()),
+            ));
         }
+        if let Some(ca) = authority_without_root(client, peer) {
+            warnings.push(format!(
+                "cannot check whether the peer CA has issued the client CA {ca}, because its chain is incomplete. \
+                 If it has, any client can connect to the peer port: list the members in --peer-cert-allowed-cn or \
+                 --peer-cert-allowed-hostname"
+            ));
+        }
+        Ok(())
     }
 }

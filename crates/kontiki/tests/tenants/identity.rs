@@ -280,6 +280,12 @@ fn strict_mode_refuses_a_client_ca_below_the_peer_ca() {
     }
     let (status, _, error) = check(&Authority::new("root").pem);
     assert!(status.success(), "an unrelated CA may have the same name: {error}");
+    let warns = |client_ca: &str| {
+        let (_, out, error) = check(client_ca);
+        (out + &error).contains("its chain is incomplete")
+    };
+    assert!(warns(&lowest.pem));
+    assert!(!warns(&Authority::new("other").pem));
 }
 
 #[test]

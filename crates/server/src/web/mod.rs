@@ -109,6 +109,13 @@ async fn route(server: &Arc<Server>, listener_kind: ListenerKind, request: Reque
     }
 }
 
+/// Whether a path shows no keys and changes nothing. Probes and operators need these most when a member is in trouble.
+pub(crate) fn is_for_monitoring(path: &str) -> bool {
+    let first = path.split('/').nth(1).unwrap_or_default();
+    matches!(first, "metrics" | "health" | "livez" | "readyz" | "prestop" | "version" | "ui")
+        || path == "/debug/members"
+}
+
 fn is_for_tenants(path: &str) -> bool {
     let first = path.split('/').nth(1).unwrap_or_default();
     matches!(first, "v3" | "v3beta" | "metrics" | "health" | "livez" | "readyz" | "version") || path == "/debug/traffic"
