@@ -16,6 +16,8 @@ struct Lies {
     lines: &'static [(&'static str, &'static str)],
     /// True if `/debug/traffic` does not exist, as in etcd.
     is_old: bool,
+    /// True if `/metrics` fails.
+    hides_metrics: bool,
     /// For each response to a request for the status.
     delay: Duration,
 }
@@ -55,7 +57,9 @@ async fn pass_on(mut client: TcpStream, port: u16, lies: Lies) -> std::io::Resul
         };
         return tokio::select! { ended = back => ended, ended = tokio::io::copy(&mut requests, &mut to_member) => ended.map(drop) };
     }
-    if lies.is_old && piece.starts_with(b"POST /debug/traffic") {
+    if lies.is_old && piece.starts_with(b"POST /debug/traffic")
+        || lies.hides_metrics && piece.starts_with(b"GET /metrics")
+    {
         return client.write_all(b"HTTP/1.1 404 Not Found\r\n\r\n").await;
     }
     member.write_all(&piece[..length]).await?;
@@ -108,6 +112,13 @@ async fn what_a_member_reports_about_itself() {
     let report = finds(&[&endpoint], &wanted).await;
     let order: Vec<&str> = report.ids().into_iter().filter(|id| wanted.iter().any(|(known, _)| known == id)).collect();
     assert_eq!(order, wanted.map(|(id, _)| id), "the most urgent one is first");
+}
+
+#[tokio::test]
+async fn a_member_whose_metrics_cannot_be_read_is_a_finding() {
+    let (_cluster, endpoint, _proxy) = behind_proxy(1, Lies { hides_metrics: true, ..Lies::default() }).await;
+    let report = finds(&[&endpoint], &[("cannot-check", "cannot read the member's metrics")]).await;
+    assert!(!report.did_not_check("no member is configured"), "{report:?}");
 }
 
 #[tokio::test]

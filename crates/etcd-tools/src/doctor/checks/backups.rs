@@ -17,6 +17,9 @@ const ADVICE: &str = "check the leader's log for the reason. Usually the backup 
 /// Checks the metrics of backups. Only some members may know the newest backup.
 pub fn check(case: &Case<'_>, found: &mut Found) {
     let visits = &case.cluster.visits;
+    if visits.iter().all(|visit| visit.metrics.is_err()) {
+        return found.gap("backups", "cannot read any member's metrics");
+    }
     let highest = |name| visits.iter().filter_map(|visit| visit.value(name)).fold(0.0, f64::max);
     let interval = highest("kontiki_backup_interval_seconds");
     if interval <= 0.0 {

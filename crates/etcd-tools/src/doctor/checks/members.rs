@@ -8,6 +8,7 @@ use super::super::look::member::Visit;
 use super::super::look::metrics::{Histogram, label};
 use super::case::Case;
 use super::machine::MEMBER;
+use super::unanswered;
 use crate::health::report::Role;
 
 /// The syncs of the default tenant's log, and of the log that the other tenants share. Either one may be idle.
@@ -27,9 +28,10 @@ pub fn check(case: &Case<'_>, found: &mut Found) {
     for visit in &case.cluster.visits {
         let name = case.name(visit);
         if let Err(why) = &visit.metrics {
-            found.gap(
-                format!("disk, clock, resource limits and watches of {name}"),
-                format!("cannot read the member's metrics: {why}"),
+            unanswered(
+                found,
+                &format!("disk, clock, resource limits and watches of {name}"),
+                &format!("cannot read the member's metrics: {why}"),
             );
         }
         disk(case, visit, &name, found);

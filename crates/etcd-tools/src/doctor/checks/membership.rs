@@ -9,6 +9,7 @@ use kontiki_cli::doctor::words::{counted, shell};
 use super::super::look::member::Visit;
 use super::super::look::traffic::NotCounted;
 use super::case::Case;
+use super::unanswered;
 use crate::health::report::{self, Role, Subject};
 
 /// Checks the membership, and describes the cluster.
@@ -47,7 +48,11 @@ fn describe(case: &Case<'_>, found: &mut Found) {
     ));
     for answer in case.cluster.facts.answers.iter().filter(|it| it.relayed_for.is_some() && it.status.is_ok()) {
         let name = &answer.endpoint;
-        found.gap("a member's metrics", format!("{name} was reached only through its peers: add it to --endpoints"));
+        unanswered(
+            found,
+            "a member's metrics",
+            &format!("{name} was reached only through its peers: add it to --endpoints"),
+        );
     }
     found.members.extend(report.rows.iter().map(|row| MemberLine {
         name: row.name.clone(),
@@ -76,7 +81,7 @@ fn adopt(case: &Case<'_>, finding: &report::Finding, found: &mut Found) {
     let report::Finding { id, member, what, advice, .. } = finding;
     let has = |metric| member.and_then(|id| case.visit(id)?.value(metric)) == Some(1.0);
     let finding = match *id {
-        "proxy" => return found.gap("the other members", format!("{what}; {advice}")),
+        "proxy" => return unanswered(found, "the other members", &format!("{what}; {advice}")),
         _ if finding.gap == Some(Subject::Alarms) && case.report.writable == Some(false) => {
             return found.gap("alarms", "reading alarms requires a quorum");
         }

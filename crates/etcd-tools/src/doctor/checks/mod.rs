@@ -18,7 +18,7 @@ use self::case::Case;
 use super::args::Options;
 use super::look::Seen;
 use kontiki_cli::doctor::certificates;
-use kontiki_cli::doctor::finding::Found;
+use kontiki_cli::doctor::finding::{Finding, Found};
 use kontiki_etcd_client::settings::Settings;
 use kontiki_health::Product;
 
@@ -52,4 +52,15 @@ pub fn all(seen: &Seen, settings: &Settings, options: &Options, audience: Audien
     }
     found.conclude(Product::Etcd, &options.ignore);
     found
+}
+
+/// Records a check that could have found a critical problem, but got no answer. Unlike a gap, it fails the command.
+fn unanswered(found: &mut Found, check: &str, why: &str) {
+    found.gap(check, why);
+    found.add(Finding::new(
+        "cannot-check",
+        format!("cannot check {check}: {why}"),
+        "pass client URLs that serve /metrics for all members in --endpoints. To accept an incomplete examination, add \
+         --ignore cannot-check",
+    ));
 }
