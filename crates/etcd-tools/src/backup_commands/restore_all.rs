@@ -42,6 +42,10 @@ pub struct TenantFlags {
     /// With --all, restore the tenants without their dedicated ports, as for a rehearsal on other ports
     #[arg(long, requires = "all", conflicts_with = "tenant_ports")]
     without_ports: bool,
+    /// With --all, restore the tenants that the saved settings list even if other parts of the destination cannot be
+    /// read. Those parts may hold further tenants
+    #[arg(long, requires = "all")]
+    assume_complete_settings: bool,
     /// With --all, selects the tenants of one copy of the cluster, if several copies have saved tenants
     #[arg(long, value_name = "ID", requires = "all")]
     tenants_of: Option<String>,
@@ -82,8 +86,13 @@ impl Tenants {
         let Some(cluster) = cluster else { return Ok(None) };
         let until = if target.is_none() { Some(cluster.time) } else { moment };
         let mut unlisted = BTreeMap::new();
-        let choice =
-            omissions::Choice { from: &location.address, except: &flags.except, cluster: Some(&cluster), until };
+        let choice = omissions::Choice {
+            from: &location.address,
+            except: &flags.except,
+            cluster: Some(&cluster),
+            until,
+            assumes_complete: flags.assume_complete_settings,
+        };
         let omitted = omissions::report(&destination, &choice, &Value::Null, &mut unlisted)?;
         let saved_ms = cluster.time;
         let sets = cluster.manual_sets(&destination, until).map_err(Failure::caused_by)?;

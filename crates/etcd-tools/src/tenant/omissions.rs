@@ -21,13 +21,15 @@ pub struct Choice<'c> {
     /// `None` for a restore without settings.
     pub cluster: Option<&'c SavedCluster>,
     pub until: Option<u64>,
+    /// `--assume-complete-settings`.
+    pub assumes_complete: bool,
 }
 
 /// Prints the warnings, and adds to `failed` the tenants that must be restored by name. `list` is the response to
 /// `GET /tenants`, or null for a cluster that does not run yet.
 pub fn report(
     destination: &Arc<dyn Destination>,
-    &Choice { from, except, cluster, until }: &Choice<'_>,
+    &Choice { from, except, cluster, until, assumes_complete }: &Choice<'_>,
     list: &Value,
     failed: &mut BTreeMap<String, String>,
 ) -> Result<Omissions, Failure> {
@@ -36,7 +38,13 @@ pub fn report(
     let receiver = Receiver { lineage: backups::cluster_lineage(list), ids };
     let found = Omissions::find(destination, cluster, until, &receiver).map_err(Failure::caused_by)?;
     for problem in &found.unreadable {
-        eprintln!("WARNING: cannot check whether the saved settings omit any tenants: {problem}");
+        let text = format!("cannot check whether the saved settings omit any tenants: {problem}");
+        if !assumes_complete {
+            let advice = "Nothing was restored. Fix the cause and repeat the command. To restore only the tenants that \
+                          the settings list, add --assume-complete-settings";
+            return Err(Failure::error(text).advising(Some(advice.to_owned())));
+        }
+        eprintln!("WARNING: {text}");
     }
     let is_missing = |name: &String| {
         !except.contains(name) && !tenants().any(|it| it["name"] == name.as_str() && it["state"] == "serving")

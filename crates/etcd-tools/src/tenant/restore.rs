@@ -89,6 +89,10 @@ pub struct RestoreFlags {
     /// With --all, restore the tenants without their dedicated ports, as for a rehearsal on other ports
     #[arg(long, conflicts_with = "name")]
     pub without_ports: bool,
+    /// With --all, restore the tenants that the saved settings list even if other parts of the destination cannot be
+    /// read. Those parts may hold further tenants
+    #[arg(long, conflicts_with = "name")]
+    pub assume_complete_settings: bool,
     /// With --all, restore every tenant that has a backup, including deleted tenants, with default settings. Use this
     /// for the backups of release 0.1.2, which contain no settings
     #[arg(long, conflicts_with_all = ["name", "cluster"])]

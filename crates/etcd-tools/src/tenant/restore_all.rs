@@ -68,7 +68,13 @@ pub fn run(runtime: &Runtime, admin: &Admin, flags: &RestoreFlags, as_json: bool
     let until = if let Target::Time(moment) = target { Some(moment) } else { None };
     let cluster = (!flags.without_settings).then(|| choose_cluster(&destination, flags, until, &list)).transpose()?;
     let from = flags.from.as_deref().unwrap_or_default();
-    let choice = omissions::Choice { from, except: &flags.except, cluster: cluster.as_ref(), until };
+    let choice = omissions::Choice {
+        from,
+        except: &flags.except,
+        cluster: cluster.as_ref(),
+        until,
+        assumes_complete: flags.assume_complete_settings,
+    };
     let omitted = omissions::report(&destination, &choice, &list, &mut failed)?;
     let sets =
         cluster.as_ref().map(|it| it.manual_sets(&destination, until)).transpose().map_err(Failure::caused_by)?;
@@ -202,11 +208,33 @@ pub fn saved_settings(
         return Ok(cluster.settings);
     }
     // Going back in time must not revive a revoked certificate, or give a later customer an earlier customer's data.
-    let identities = cluster.newest(destination).map_err(Failure::caused_by)?.settings.identities;
-    for tenant in cluster.settings.served().filter(|tenant| !except.contains(&tenant.name)) {
-        warn_of_later_changes(tenant, &cluster.settings.identities, &identities);
+    let newest = cluster.newest(destination).map_err(Failure::caused_by)?.settings;
+    let then = &cluster.settings;
+    let mut tenants = then.tenants.clone();
+    for tenant in tenants.iter_mut().filter(|tenant| tenant.deleted_ms.is_none() && !except.contains(&tenant.name)) {
+        warn_of_later_changes(tenant, &then.identities, &newest.identities);
+        for other in ended_admissions(tenant, then, &newest) {
+            let name = &tenant.name;
+            eprintln!(
+                "WARNING: tenant {name} does not admit tenant {other}, because that admission has ended since. To \
+                 grant it again, use `kontiki tenant set {name} --admit`"
+            );
+            tenant.admits.remove(&other);
+        }
     }
-    Ok(SavedSettings { identities, ..cluster.settings })
+    Ok(SavedSettings { tenants, identities: newest.identities, ..cluster.settings })
+}
+
+/// The tenants that `tenant` admitted `then`, unless the `newest` settings show that it still does.
+fn ended_admissions(tenant: &SavedTenant, then: &SavedSettings, newest: &SavedSettings) -> Vec<String> {
+    let successor = newest.successor(&tenant.name, tenant.id);
+    let is_admitted = |other: &SavedTenant| {
+        // Otherwise the name in the newest list is another customer's.
+        let has_its_name = newest.successor(&other.name, other.id).is_some_and(|it| it.deleted_ms.is_none());
+        has_its_name && successor.is_some_and(|successor| successor.admits.contains(&other.name))
+    };
+    let admitted = then.served().filter(|other| tenant.admits.contains(&other.name));
+    admitted.filter(|other| !is_admitted(other)).map(|other| other.name.clone()).collect()
 }
 
 /// Names the certificates that a tenant had at the time to which it is restored, and does not get back.

@@ -6,7 +6,7 @@ use super::Site;
 use super::identity::{OWNER, create, warnings};
 use super::restores::{OFTEN, until_saved, until_settings};
 use super::secured::{STRICT, Secured};
-use crate::support::run;
+use crate::support::{run, until};
 
 #[test]
 fn a_name_that_is_bound_again_does_not_bring_its_old_certificates() {
@@ -128,4 +128,50 @@ async fn a_restore_to_an_earlier_time_keeps_later_revocations() {
     let (status, _, warned) = run(other.cluster.directory(), &other.words(&single));
     assert!(status.success() && warned.contains("bindings require strict identity mode"), "{warned}");
     assert_eq!(other.json("tenant show shop")["certificate_names"], json!(["kept"]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_cannot_read_the_bindings_makes_no_certificate_an_administrator() {
+    let mut secured = Secured::start(1, &[STRICT]);
+    secured.issue("plane", "apiserver");
+    create(&secured, "shop", "--bind apiserver");
+    secured.site.cluster.terminate(0).await;
+    let directory = secured.site.cluster.data_dir(0).join("member/tenants/0000000000000002/state.redb");
+    std::fs::write(directory, [7; 8_192]).unwrap();
+    let strict = secured.site.cluster.flags(0);
+    secured.site.cluster.set_flags(0, strict.iter().filter(|flag| *flag != STRICT).cloned().collect());
+    secured.site.cluster.spawn(0);
+    let endpoint = format!("--endpoints={}", secured.url(0));
+    let put = ["ctl", "put", "key", "value", &endpoint, "--cacert=ca.crt", "--cert=plane.crt", "--key=plane.key"];
+    until("the member refuses the certificate", || {
+        let (status, _, error) =
+            run(secured.site.cluster.directory(), &[&put[..], &["--command-timeout=10s"]].concat());
+        assert!(!status.success(), "the tenant's client has written to the default tenant");
+        error.contains("cannot tell whether the certificate is bound")
+    });
+
+    secured.site.cluster.kill(0);
+    secured.site.cluster.set_flags(0, strict);
+    secured.site.cluster.spawn(0);
+    secured.site.insists("ctl put key value");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_of_an_earlier_backup_does_not_revive_an_admission() {
+    let directory = tempfile::tempdir().unwrap();
+    let from = directory.path().display();
+    let site = Site::start(1, &[]).await;
+    for line in ["create kept", "create revoked", "create shop --admit kept,revoked"] {
+        site.told(&format!("tenant {line}"));
+    }
+    site.insists(&format!("backup now --all --to {from}"));
+    let time = jiff::Timestamp::now();
+    site.told("tenant set shop --admit kept");
+    site.insists(&format!("backup now --all --to {from}"));
+
+    let new = Site::start(1, &[]).await;
+    let all = format!("tenant restore --all --from {from} --time {time}");
+    let (status, _, warned) = run(new.cluster.directory(), &new.words(&all));
+    assert!(status.success() && warned.contains("does not admit tenant revoked"), "{warned}");
+    assert_eq!(new.json("tenant show shop")["admits"], json!(["kept"]));
 }

@@ -102,6 +102,27 @@ async fn members_whose_tenants_differ_are_different_clusters_and_a_missing_tenan
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_unreadable_directory_may_hide_a_tenant_so_nothing_is_restored() {
+    let directory = tempfile::tempdir().unwrap();
+    let destination = directory.path();
+    let site = Site::start(1, &[]).await;
+    site.told("tenant create shop");
+    site.insists(&format!("backup now --all --to {}", destination.display()));
+    let hidden = destination.join("tenants/hidden/4000000000000001-4000000000000001");
+    std::fs::create_dir_all(&hidden).unwrap();
+    // A link to itself is unreadable even for root.
+    std::os::unix::fs::symlink("backups", hidden.join("backups")).unwrap();
+
+    let new = Site::prepare(1, &[]);
+    assert!(restore(&new, 0, destination, &[]).unwrap_err().contains("--assume-complete-settings"));
+    assert!(restore(&new, 0, destination, &["--assume-complete-settings"]).unwrap().contains("Tenants restored: 1."));
+    let running = Site::start(1, &[]).await;
+    let all = format!("tenant restore --all --from {}", destination.display());
+    running.refuses(&all, "--assume-complete-settings");
+    running.insists(&format!("{all} --assume-complete-settings"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_restored_cluster_begins_one_branch_for_each_tenant() {
     let (manual, scheduled) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let site = Site::start(1, &[]).await;
