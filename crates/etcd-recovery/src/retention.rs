@@ -48,15 +48,22 @@ impl Expiry {
         let is_own = |backup: &Backup| repository.owns(&backup.name) && !spared.contains(&backup.name.member);
         let is_of_kind = |backup: &Backup| backup.name.timeline.is_some() == self.scheduled;
         let mut own: Vec<Backup> = backups.good.iter().copied().filter(is_own).filter(is_of_kind).collect();
-        let describe = |backup: &Backup| Candidate {
+        let by_listing = |backup: &Backup| Candidate {
             time_ms: backup.name.time,
             is_usable: !backup.is_cut(),
             writer: if self.by_all { backup.name.member } else { 0 },
         };
-        if !self.rule.expired(&own, describe, now).is_empty() {
+        if !self.rule.expired(&own, by_listing, now).is_empty() {
             // A truncated backup must not replace an intact one. Only its header shows that of an encrypted file.
-            own.iter_mut().for_each(|backup| *backup = repository.measure(backup).unwrap_or(*backup));
+            for backup in &mut own {
+                match repository.measure(backup) {
+                    Ok(measured) => *backup = measured,
+                    Err(error) => tracing::warn!(%error, "a backup cannot be read, so it lets no older backup expire"),
+                }
+            }
         }
+        let describe =
+            |backup: &Backup| Candidate { is_usable: backup.is_measured && !backup.is_cut(), ..by_listing(backup) };
         let expired = self.rule.expired(&own, describe, now).into_iter().map(|backup| backup.name);
         let expired: Vec<BackupName> = expired.filter(|name| !needed(name)).collect();
         expired.iter().try_for_each(|name| save::remove(repository, name))?;

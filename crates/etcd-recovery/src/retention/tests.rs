@@ -1,8 +1,10 @@
 #![allow(clippy::unwrap_used)]
 
+use std::io::{self, Read};
+use std::path::PathBuf;
 use std::sync::Arc;
 
-use kontiki_backups::destination::{Destination, Encrypted, Key, Memory};
+use kontiki_backups::destination::{Destination, DestinationError, Encrypted, Key, Listing, Memory};
 
 use super::*;
 use crate::names::{Branch, RepositoryName, SegmentName};
@@ -89,6 +91,50 @@ fn a_truncated_backup_replaces_no_other() {
         EXPIRY.apply(&repository, &name(4), &[], NOW).unwrap();
         assert_eq!(numbers(&repository), [2, 3, 4]);
     }
+}
+
+#[test]
+fn a_backup_that_cannot_be_measured_replaces_no_other() {
+    /// Cannot read the files of backup 3.
+    #[derive(Debug, Default)]
+    struct Faulty(Memory);
+
+    impl Destination for Faulty {
+        fn read(&self, path: &str) -> Result<Box<dyn Read + '_>, DestinationError> {
+            if path.contains(&name(3).to_string()) {
+                return Err(DestinationError::failed("open", path, io::Error::from(io::ErrorKind::TimedOut)));
+            }
+            self.0.read(path)
+        }
+
+        fn list(&self, directory: &str) -> Result<Listing, DestinationError> {
+            self.0.list(directory)
+        }
+
+        fn write_stream(&self, path: &str, from: &mut dyn Read, estimate: u64) -> Result<(), DestinationError> {
+            self.0.write_stream(path, from, estimate)
+        }
+
+        fn remove(&self, path: &str) -> Result<(), DestinationError> {
+            self.0.remove(path)
+        }
+
+        fn show(&self, path: &str) -> String {
+            self.0.show(path)
+        }
+
+        fn local(&self, path: &str) -> Option<PathBuf> {
+            self.0.local(path)
+        }
+    }
+
+    let encrypted: Arc<dyn Destination> = Arc::new(Encrypted::with_key(Arc::new(Faulty::default()), &Key::generate()));
+    let repository = Repository::new(&encrypted, repository().name);
+    for number in 1..=4 {
+        write(&repository, name(number), &[SNAPSHOT, RECEIPT], WHOLE);
+    }
+    EXPIRY.apply(&repository, &name(4), &[], NOW).unwrap();
+    assert_eq!(numbers(&repository), [2, 3, 4]);
 }
 
 #[test]
