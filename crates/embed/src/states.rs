@@ -160,6 +160,12 @@ impl States {
         newer(stored.has_file.then(|| self.open_file(group)).flatten(), self.open_bundled(group, Ok(stored.bundled)))
     }
 
+    /// Opens every checkpoint that [`States::list`] has found.
+    pub fn open_each(&self, group: GroupId, stored: Stored) -> impl Iterator<Item = Result<Checkpoint, Unusable>> {
+        let file = stored.has_file.then(|| self.open_file(group)).flatten();
+        file.into_iter().chain(self.open_bundled(group, Ok(stored.bundled)))
+    }
+
     /// Opens the newest checkpoint of a group. It must be at least as new as `expected`.
     pub fn open(&self, group: GroupId, expected: Index) -> Result<Checkpoint, Unusable> {
         // The file comes first: it is removed only after the bundle has a newer checkpoint.

@@ -46,3 +46,18 @@ async fn a_replacement_takes_over_a_directory_only_if_it_never_had_data() {
     let error = join(4).await.unwrap_err().to_string();
     assert!(error.contains("belongs to member 3"), "{error}");
 }
+
+#[tokio::test]
+async fn an_unreadable_checkpoint_of_an_unknown_group_is_not_deleted() {
+    let dir = tempfile::tempdir().unwrap();
+    let start = || Node::builder(NodeId(1)).data_dir(dir.path()).settings(quick()).start(|_| Sum(0));
+    start().await.unwrap().shutdown().await;
+    let checkpoint = dir.path().join("states/07/7");
+    std::fs::create_dir_all(checkpoint.parent().unwrap()).unwrap();
+    std::fs::write(&checkpoint, "corrupt").unwrap();
+    let error = start().await.unwrap_err().to_string();
+    assert!(error.contains("all that is left of group 7"), "{error}");
+
+    std::fs::remove_file(&checkpoint).unwrap();
+    start().await.unwrap().shutdown().await;
+}

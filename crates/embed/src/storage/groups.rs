@@ -17,7 +17,7 @@ use crate::batch::BatchMachine;
 use crate::error::StartError;
 use crate::identity::Identity;
 use crate::import::Imports;
-use crate::states::{States, Stored};
+use crate::states::{States, Stored, Unusable};
 
 /// How many state machines are opened at the same time. They mostly wait for the disk.
 const OPENING_THREADS: usize = 16;
@@ -154,15 +154,31 @@ fn delete_leftovers<M: BatchMachine>(
 ) -> Result<(), StartError> {
     let mut requests = Vec::new();
     for (group, stored) in stored {
-        if !engine.was_removed(group)
-            && let Ok(Some(checkpoint)) = states.open_stored(group, stored)
-            && checkpoint.head.meta.position > FIRST_STATE
-        {
-            let lost = EngineError::LogLost { group: group.0, checkpoint: checkpoint.head.meta.position.index.0 };
-            return Err(StartError::Storage(lost.to_string()));
+        if !engine.was_removed(group) {
+            check_unused(states, group, stored)?;
         }
         requests.push((group, states.request(group, None)));
     }
     let deleted = requests.iter().try_for_each(|(group, request)| states.complete_removal(*group, request));
     deleted.map_err(|error| StartError::Storage(error.to_string()))
+}
+
+/// Fails unless the checkpoints of a group that the log does not know are from its creation.
+fn check_unused(states: &States, group: GroupId, stored: Stored) -> Result<(), StartError> {
+    for checkpoint in states.open_each(group, stored) {
+        let unreadable = |Unusable { path, problem }| {
+            StartError::Storage(format!(
+                "{} {problem}. It may be all that is left of group {}, which the log does not know: make the file \
+                 readable, or move it out of the data directory if this node never had data of that group",
+                path.display(),
+                group.0
+            ))
+        };
+        let position = checkpoint.map_err(unreadable)?.head.meta.position;
+        if position > FIRST_STATE {
+            let lost = EngineError::LogLost { group: group.0, checkpoint: position.index.0 };
+            return Err(StartError::Storage(lost.to_string()));
+        }
+    }
+    Ok(())
 }
