@@ -271,6 +271,7 @@ impl<M: BatchMachine> Group<M> {
     ///
     /// # Errors
     /// If the node has stopped for a reason other than a failure of this replica, or does not have the group.
+    /// [`Error::Unavailable`] if this member leads, and is too busy to report on its followers before the timeout.
     pub async fn report(&self) -> Result<Report, Error> {
         Ok(self.caller.report().await?)
     }

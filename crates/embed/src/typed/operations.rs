@@ -63,7 +63,8 @@ impl<M: StateMachine> Group<M> {
     /// Returns everything that this member knows about the group.
     ///
     /// # Errors
-    /// If the node has stopped, or does not have the group.
+    /// If the node has stopped, or does not have the group. [`CallError::Unavailable`] if this member leads, and is too
+    /// busy to report on its followers before the timeout.
     pub async fn report(&self) -> Result<Report, CallError> {
         self.caller.report().await
     }
@@ -71,7 +72,7 @@ impl<M: StateMachine> Group<M> {
     /// Waits, without a timeout, for a report that satisfies a condition.
     ///
     /// # Errors
-    /// Same as [`Group::report`].
+    /// If the node has stopped, or does not have the group.
     pub async fn wait_until(&self, is_wanted: impl FnMut(&Report) -> bool) -> Result<Report, CallError> {
         self.caller.wait_until(is_wanted).await
     }
