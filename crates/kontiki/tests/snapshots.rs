@@ -256,3 +256,17 @@ async fn a_client_that_takes_nothing_holds_up_nobody_and_no_more_than_a_few_are_
     })
     .await;
 }
+
+#[cfg(target_os = "linux")]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_file_that_cannot_be_read_is_not_overwritten() {
+    let mut cluster = Cluster::prepare(1, &[]);
+    cluster.start_all().await;
+    let path = cluster.directory().join("former.db");
+    // The first page of a process is never mapped, so not even root can read this regular file.
+    std::os::unix::fs::symlink("/proc/self/mem", &path).unwrap();
+    let endpoint = format!("--endpoints={}", cluster.client_url(0));
+    let error = refused(cluster.directory(), &["ctl", &endpoint, "snapshot", "save", "former.db"]);
+    assert!(error.contains("may be another backup"), "{error}");
+    assert!(path.is_symlink());
+}

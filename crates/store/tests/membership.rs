@@ -395,3 +395,40 @@ async fn a_member_with_a_wrong_list_or_a_lost_disk_is_told_why_it_cannot_join() 
     let why = refusal_to_join(&cluster, free(), list).await;
     assert!(why.contains("has already been bootstrapped") && why.contains("member remove"), "{why}");
 }
+
+/// Tenants are opened on a blocking thread, and this test occupies the only one.
+#[test]
+fn no_voter_is_removed_while_the_tenants_are_opening() {
+    let runtime = tokio::runtime::Builder::new_multi_thread().max_blocking_threads(1).enable_all().build().unwrap();
+    runtime.block_on(async {
+        let mut cluster = crate::support::Cluster::of(1).await;
+        let store = cluster.store(0).clone();
+        let tenants = store.tenants().unwrap();
+        let deadline = Instant::now() + TIMEOUT;
+        let pause = async || {
+            assert!(Instant::now() < deadline);
+            sleep(Duration::from_millis(20)).await;
+        };
+        while store.members().first().is_none_or(|member| member.name.is_empty()) {
+            pause().await;
+        }
+        let listener = free();
+        let urls = vec![format!("http://{}", listener.local_addr().unwrap())];
+        let added = store.member_add(urls, false).await.unwrap().member.unwrap().id;
+
+        let (release, released) = std::sync::mpsc::channel::<()>();
+        tokio::task::spawn_blocking(move || released.recv());
+        while !tenants.are_founded() {
+            drop(timeout(Duration::from_millis(500), tenants.found()).await);
+            pause().await;
+        }
+        assert_eq!(store.member_remove(added).await, Err(StoreError::Unhealthy));
+
+        drop(release);
+        while store.members().len() > 1 {
+            drop(store.member_remove(added).await);
+            pause().await;
+        }
+        cluster.stop(0).await;
+    });
+}

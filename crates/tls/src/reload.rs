@@ -102,4 +102,34 @@ mod tests {
         std::fs::write(&path, "22").unwrap();
         assert_eq!(number.get(), 22);
     }
+
+    #[test]
+    fn an_unreadable_file_is_reported_until_its_permissions_are_repaired() {
+        use std::fs::{Permissions, set_permissions};
+        use std::os::unix::fs::PermissionsExt as _;
+        use std::time::{Duration, Instant};
+
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("n");
+        std::fs::write(&path, "1").unwrap();
+        let read = path.clone();
+        // Root can read every file, so this looks at the permissions itself.
+        let text = Reloading::new(vec![path.clone()], move || match read.metadata().unwrap().mode() & 0o400 {
+            0 => Err(TlsError::file("n", &read, "permission denied")),
+            _ => Ok(std::fs::read_to_string(&read).unwrap()),
+        })
+        .unwrap();
+        std::fs::write(&path, "22").unwrap();
+        set_permissions(&path, Permissions::from_mode(0o000)).unwrap();
+        assert_eq!(text.get(), "1");
+        assert!(text.error().unwrap().contains("permission denied"));
+
+        // The file system's clock is coarse, so the first repair may leave the same time.
+        let deadline = Instant::now() + Duration::from_secs(20);
+        while text.get() != "22" {
+            assert!(Instant::now() < deadline);
+            set_permissions(&path, Permissions::from_mode(0o600)).unwrap();
+        }
+        assert_eq!(text.error(), None);
+    }
 }

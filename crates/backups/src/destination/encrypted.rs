@@ -505,4 +505,15 @@ mod tests {
         assert_eq!(mixed.read_all("file").unwrap(), b"content");
         assert!(mixed.check_writable().unwrap_err().problem.contains("cannot be used together"));
     }
+
+    #[test]
+    fn a_backup_that_cannot_be_read_does_not_confirm_the_key() {
+        let dir = tempfile::tempdir().unwrap();
+        let plain = open(dir.path().to_str().unwrap(), &DestinationOptions::default(), "").unwrap();
+        let writer = super::Encrypted::with_key(plain, &super::Key::generate());
+        // A directory can be opened, but not read.
+        std::fs::create_dir_all(dir.path().join("backups/newest.age")).unwrap();
+        let error = writer.check_key(&mut std::iter::once("backups/newest".to_owned())).unwrap_err();
+        assert!(error.to_string().starts_with("cannot read"), "{error}");
+    }
 }
