@@ -56,7 +56,11 @@ async fn a_tenant_that_still_lacks_a_voter_counts_for_the_health_and_for_prestop
 
     // A file in place of its directory keeps the tenant from catching up there, and so from promoting the learner.
     site.cluster.kill(2);
-    site.insists("ctl --tenant shop put key later");
+    // A learner counts as caught up for an election timeout after its last response. The writes keep the group ticking.
+    for _ in 0..15 {
+        site.insists("ctl --tenant shop put key later");
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    }
     std::fs::remove_dir_all(&replica).unwrap();
     std::fs::write(&replica, "").unwrap();
     site.cluster.spawn(2);
