@@ -73,13 +73,13 @@ impl Core {
         self.drop_rows(context, span).await
     }
 
-    /// True if rows of this span are corrupt, and no other replica has them. Dropping the rows is the only way to get rid of them.
+    /// True if rows of this span are corrupt, and no other replica can have them. Only dropping them gets rid of them.
     fn is_beyond_repair(&self, context: &RequestContext, span: &Span) -> bool {
         let damage = self.storage.damage();
         let Some(record) = context.replica.state().record.clone() else { return false };
         let is_corrupt =
             span.encoded().intersect(&record.bounds.span).is_some_and(|own| record.is_damaged_in(&own, &damage));
-        is_corrupt && self.whole_copies(context.replica.id, &record).is_empty()
+        is_corrupt && self.copies(context.replica.id, &record).rule_out_repair()
     }
 
     fn need_for_history(&self, context: &RequestContext, span: &Span) -> Need {

@@ -1,11 +1,12 @@
 //! What requests must know about the disks of their range: whether compaction keeps up, and where the rows are whole.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use kontiki_code_size::CollectTree;
 
-use crate::api::{Error, RangeId, StoreId, Warning};
+use crate::api::{Error, StoreId, Warning};
 use crate::command::Command;
 use crate::question::{Answer, Health, Question, Ranges};
 use crate::record::Record;
@@ -19,8 +20,8 @@ const SLOWED_BYTES_PER_SECOND: u64 = 16 << 20;
 const PRESSURE_MAX: u8 = 95;
 
 impl Core {
-    /// Tells placement about this store's disk, and hears about the others'.
-    pub async fn exchange_health(&self) {
+    /// Tells placement about this store's disk, and returns what it has heard about the others'. Empty without an answer.
+    pub async fn exchange_health(&self) -> BTreeMap<StoreId, Health> {
         let damaged = self.damaged.lock().clone();
         let replicas = self.ranges().into_iter().chain([self.placement.clone()]);
         let empty = replicas.filter(|it| damaged.get(&it.id) == Some(&true) || it.state().record.is_none());
@@ -33,24 +34,14 @@ impl Core {
         };
         let answer = self.ask(&self.placement, &Question::Health(self.id(), health), self.deadline()).await;
         let healths = if let Some(Answer::Healths(healths)) = answer { healths } else { Vec::new() };
-        *self.healths.lock() = healths.into_iter().collect_map();
+        let healths: BTreeMap<StoreId, Health> = healths.into_iter().collect_map();
+        self.healths.lock().clone_from(&healths);
+        healths
     }
 
     pub fn full_disk_warning(&self) -> Option<Warning> {
         let are_files_gone = self.are_files_gone.get().is_some_and(|are_gone| are_gone());
         (self.storage.is_full() && !are_files_gone).then(|| Warning::DiskFull { store: self.id() })
-    }
-
-    /// The other voters of a range that are up, and of which `has_flaw` does not say so.
-    pub fn others_without(&self, record: &Record, has_flaw: impl Fn(&Health) -> bool) -> Vec<StoreId> {
-        let mut others = record.other_voters(self.id());
-        others.retain(|store| self.is_up(*store) && !self.healths.lock().get(store).is_some_and(&has_flaw));
-        others
-    }
-
-    /// The other voters of a range that are up and have all its rows, as far as this store knows.
-    pub fn whole_copies(&self, range: RangeId, record: &Record) -> Vec<StoreId> {
-        self.others_without(record, |health| health.damaged.contains(range) || health.empty.contains(range))
     }
 
     /// Reads what applying a command will read, because an entry that needs a damaged row costs every such replica its state.
@@ -74,7 +65,7 @@ impl Core {
         // Just after its start, a store knows of nobody who is up.
         let is_early = self.heard.lock().1.is_empty();
         let has_copy = |record: &Record| {
-            is_early && !record.other_voters(self.id()).is_empty() || !self.whole_copies(range, record).is_empty()
+            is_early && !record.other_voters(self.id()).is_empty() || !self.copies(range, record).promising().is_empty()
         };
         if record.is_none_or(|record| record.is_damaged(&damage) && has_copy(&record)) {
             return Error::NotLeader { range, leader: None };

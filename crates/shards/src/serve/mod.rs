@@ -9,6 +9,7 @@ mod budget;
 mod census;
 mod changes;
 pub mod consensus;
+mod copies;
 pub mod core;
 mod destruction;
 mod discontinuities;

@@ -5,7 +5,7 @@
 //! the other, so of two that ask together, at least the second learns of the first. Until it may go on, a damaged replica
 //! serves its other rows and votes, but leaves the leadership to a whole one.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -16,7 +16,9 @@ use kontiki_raft::{GroupId, NodeId};
 use kontiki_txn::Fault;
 use kontiki_world::before;
 
+use crate::api::StoreId;
 use crate::jobs::Job;
+use crate::question::Health;
 use crate::record::Record;
 use crate::replica::{Mismatch, Replica};
 use crate::serve::core::Core;
@@ -86,30 +88,30 @@ async fn repair(core: &Core, damage: &[Damage]) {
         let state = replica.state();
         state.record.clone().filter(|record| record.is_damaged(damage) || state.mismatch == Some(Mismatch::Outvoted))
     };
-    let may_give_up = |replica: &Replica, record: &Record| {
-        let (others, range) = (record.other_voters(core.id()).len(), replica.id);
-        let quorum = record.configuration.voters.len() / 2 + 1;
-        let keepers = core.others_without(record, |health| health.empty.contains(range));
-        keepers.len() >= quorum.min(others) && !core.whole_copies(range, record).is_empty()
+    let may_give_up = |healths: &BTreeMap<StoreId, Health>, replica: &Replica, record: &Record| {
+        core.copies_by(healths, replica.id, record).allow_discarding(record.configuration.voters.len())
     };
-    let is_fit = |replica: &Replica| Some((replica.id, may_give_up(replica, &damaged_record(replica)?)));
+    let earlier = core.healths.lock().clone();
+    let is_fit = |replica: &Replica| Some((replica.id, may_give_up(&earlier, replica, &damaged_record(replica)?)));
     let found: Vec<_> = replicas.iter().filter_map(|replica| is_fit(replica)).collect();
     *core.damaged.lock() = found.iter().copied().collect_map();
     if found.is_empty() {
         return;
     }
-    core.exchange_health().await;
+    // Only the answer to this announcement counts. The heartbeat may store an older one meanwhile.
+    let answer = core.exchange_health().await;
     for (range, is_announced) in found {
         let Some((record, replica)) = core.replica(range).and_then(|it| Some((damaged_record(&it)?, it))) else {
             continue;
         };
-        if is_announced && may_give_up(&replica, &record) {
+        if is_announced && may_give_up(&answer, &replica, &record) {
             core.post(Event::Damaged(GroupId(range.0)));
             continue;
         }
         core.damaged.lock().insert(range, false);
         if replica.state().led_by(core.id()).is_some() {
-            core.whole_copies(range, &record)
+            core.copies(range, &record)
+                .promising()
                 .into_iter()
                 .for_each(|to| core.orders.hand_over(GroupId(range.0), NodeId(to.0)));
             core.wake_engine();

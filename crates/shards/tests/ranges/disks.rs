@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kontiki_shards::{Error, Settings, Span, StoreId, Warning};
+use kontiki_shards::{Error, Operation, Placement, Request, Response, Settings, Span, StoreId, TxnOptions, Warning};
 use kontiki_world::Random;
 
 use crate::copy::{copy_over, finish_move};
@@ -159,6 +159,36 @@ async fn keys_that_all_replicas_have_lost_can_be_deleted() {
     cluster.raw.delete_span(Span::new(key(26), key(40))).await.unwrap();
     until("it is gone", async || cluster.stores.ids().into_iter().all(|store| !is_damaged(&cluster, store))).await;
     assert_eq!(cluster.raw.scan(Span::default(), u32::MAX).await.unwrap().len(), KEYS as usize - 14);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn history_is_not_dropped_for_corruption_that_a_stopped_store_could_repair() {
+    let mut cluster = filled(3).await;
+    for number in KEYS..KEYS + 100 {
+        let name = format!("a{number}");
+        cluster.client.run(TxnOptions::default(), async |txn| txn.put(&name, value(number)).await).await.unwrap();
+    }
+    let corrupt = KEYS + 20;
+    let running = [StoreId(1), StoreId(2)];
+    until("it is saved", async || running.iter().all(|store| !places(&cluster, *store, corrupt).is_empty())).await;
+    let before = cluster.client.timestamp().await.unwrap();
+    cluster.stores.store(StoreId(1)).hold_safe_point("consumer".into(), before, 3_600).await.unwrap();
+    cluster.stores.stop(StoreId(3)).await;
+    let is_missed = async |store: StoreId| {
+        let status = cluster.client.call_store(store, Request::Placement(Placement::Cluster)).await;
+        matches!(status, Ok(Response::Cluster(status)) if !status.stores[2].is_up)
+    };
+    until("both miss the third store", async || is_missed(running[0]).await && is_missed(running[1]).await).await;
+    until("both running stores have found corruption", async || {
+        let is_hit = running.iter().filter(|store| damage(&cluster, **store, corrupt)).count() > 0;
+        !is_hit && running.iter().all(|store| is_damaged(&cluster, *store))
+    })
+    .await;
+
+    // Whether the transactions meet the corrupt block depends on the layout of the tables.
+    let destroy = |_: &_| Operation::Destroy(Span::with_prefix(b"a"));
+    drop(cluster.client.at_key(&kontiki_txn::key::encode(b"a"), destroy).await);
+    assert_eq!(cluster.client.policy().await.unwrap().discontinuities, []);
 }
 
 #[tokio::test(flavor = "multi_thread")]
