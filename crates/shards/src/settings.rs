@@ -46,6 +46,12 @@ impl Settings {
         (self.report_interval * MISSED_REPORTS).max(self.election_timeout())
     }
 
+    /// How long a store relies on permissions that placement has not confirmed. That outlasts several elections, and the
+    /// time in which a partitioned store hands over its ranges.
+    pub(crate) fn permissions_age_max(&self) -> Duration {
+        self.silence_max() + 6 * self.election_timeout()
+    }
+
     /// How long a background duty may be late before it is overdue. A single request that times out is never enough.
     pub(crate) fn duty_grace(&self) -> Duration {
         (self.report_interval * GRACE_REPORTS).max(self.request_timeout * 3 / 2)

@@ -259,7 +259,9 @@ impl Core {
     /// Waits until the table here has everything that was committed before this call.
     pub fn refresh_table(&self, deadline: Duration) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(async move {
+            let began = self.now();
             while self.barrier(&self.placement_context(deadline).await?).await.is_err() {}
+            self.note_refresh(began);
             Ok(())
         })
     }

@@ -48,6 +48,8 @@ pub struct Core {
     pub ids: Mutex<Range<u64>>,
     /// The highest timestamp that this store has had from placement.
     pub newest_timestamp: AtomicU64,
+    /// Until this many microseconds on the clock, the permissions in the table count as current.
+    pub permissions_expire: AtomicU64,
     /// During a forced recovery: one more than the highest ID of a range on any surviving store.
     pub noted_id: AtomicU64,
     /// The version of each replica in the last survey for a forced recovery.
@@ -157,6 +159,7 @@ impl Core {
             tokens: AtomicU64::new(boot),
             ids: Mutex::default(),
             newest_timestamp: AtomicU64::new(0),
+            permissions_expire: AtomicU64::new(0),
             noted_id: AtomicU64::new(0),
             surveyed: Mutex::default(),
             heard: Mutex::default(),

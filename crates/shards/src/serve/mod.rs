@@ -18,6 +18,7 @@ mod headroom;
 mod headroom_accounts;
 pub mod keyspaces;
 mod level;
+mod permissions;
 mod placement;
 mod prefetch;
 mod quotas;

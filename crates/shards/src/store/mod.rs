@@ -175,6 +175,12 @@ impl Store {
         self.0.known_policy()
     }
 
+    /// The same, unless the permissions may have changed since placement last confirmed them. Use this to admit clients.
+    #[must_use]
+    pub fn confirmed_policy(&self) -> Option<Arc<Policy>> {
+        self.0.confirmed_policy()
+    }
+
     /// The policy with everything that placement has committed before this call.
     ///
     /// # Errors

@@ -22,6 +22,7 @@ pub async fn run(core: Arc<Core>) {
         let is_heard = report(&core, StoreLoad { requests: rate, ..core.load() }).await;
         if is_heard {
             core.exchange_health().await;
+            core.renew_permissions().await;
         }
         core.review_backups();
         core.review_quotas();

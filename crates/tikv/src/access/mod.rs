@@ -1,7 +1,8 @@
 //! Who may do what (`docs/sharded/access.md`).
 //!
 //! A [`Caller`] is known by the common name of its certificate. Each of its requests gets a [`Session`] with the rights of that
-//! moment, so a change also reaches open connections and streams. Services send their requests through [`Session::call`]. What
+//! moment, so a change also reaches open connections and streams. A store that cannot confirm the rights admits only other
+//! stores, and requests that diagnose or repair the outage. Services send their requests through [`Session::call`]. What
 //! they do with the server's own client has the store's rights, so they check the caller's before.
 //!
 //! - [`requests`] says which right each request needs, and what of its response may be seen;
@@ -70,28 +71,49 @@ impl Caller {
 
     /// Names the caller for the store to which its call is passed on, which sees only this store's certificate.
     pub(crate) fn sign(&self, server: &Server, headers: &mut HeaderMap) {
-        // Without the policy it is not known whose header counts. A caller's own name never gives it too much.
+        // Without a confirmed policy it is not known whose header counts. A caller's own name never gives it too much.
         let name = self.session(server).map_or(self.name.as_deref(), |session| session.name).unwrap_or_default();
         let encoded = HeaderValue::try_from(utf8_percent_encode(name, NON_ALPHANUMERIC).to_string());
         headers.insert(&FORWARDED_FOR, encoded.expect("it has only letters, digits and percent signs"));
     }
 
-    /// `None` while the store does not know the policy.
-    pub(crate) fn session<'s>(&'s self, server: &'s Server) -> Option<Session<'s>> {
+    /// `None` while the store does not know the caller's present rights.
+    fn session<'s>(&'s self, server: &'s Server) -> Option<Session<'s>> {
+        if let Some(policy) = server.store.confirmed_policy() {
+            return Some(self.session_by(server, &policy));
+        }
+        // No change of the rights affects a store, and ranges need each other's stores also while placement is down.
+        let policy = server.store.known_policy()?;
+        let session = self.session_by(server, &policy);
+        let is_of_store = |name: Option<&str>| name.is_some_and(|name| is_store(server, &policy, name));
+        (is_of_store(self.name.as_deref()) && is_of_store(session.name)).then_some(session)
+    }
+
+    fn last_known_session<'s>(&'s self, server: &'s Server) -> Option<Session<'s>> {
         Some(self.session_by(server, &*server.store.known_policy()?))
     }
 
-    /// Waits for the policy if necessary.
+    /// Waits for placement to confirm the policy if necessary.
     pub(crate) async fn admit<'s>(&'s self, server: &'s Server) -> Result<Session<'s>, Error> {
-        match self.session(server) {
+        if let Some(session) = self.session(server) {
+            return Ok(session);
+        }
+        let unconfirmed = |cause| Error::Unavailable(format!("cannot confirm the client's permissions: {cause}"));
+        let policy = Box::pin(server.store.current_policy()).await.map_err(unconfirmed)?;
+        Ok(self.session_by(server, &policy))
+    }
+
+    /// For the status of the cluster, which operators need most while placement cannot confirm anything.
+    pub(crate) async fn admit_to_status<'s>(&'s self, server: &'s Server) -> Result<Session<'s>, Error> {
+        match self.last_known_session(server) {
             Some(session) => Ok(session),
-            None => Ok(self.session_by(server, &*Box::pin(server.store.current_policy()).await?)),
+            None => self.admit(server).await,
         }
     }
 
     /// For what must work while placement does not. Without the policy, a store that asks for certificates trusts only its own.
     pub(crate) fn at_once<'s>(&'s self, server: &'s Server) -> Session<'s> {
-        self.session(server).unwrap_or_else(|| {
+        self.last_known_session(server).unwrap_or_else(|| {
             let name = self.name.as_deref();
             let is_trusted =
                 server.store.profile().name.is_none_or(|own| Some(&own[..]) == name && self.forwarded_for.is_none());

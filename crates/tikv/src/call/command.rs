@@ -81,7 +81,8 @@ pub(super) async fn run(server: &Server, share: &Share, caller: &Caller, command
     };
     let frame = match result {
         Ok(frame) => Some(frame),
-        Err(status) if status.code() == Code::Unknown => None,
+        // After a refusal, the client would not try another store.
+        Err(status) if matches!(status.code(), Code::Unknown | Code::Unavailable) => None,
         Err(status) => Some(refusal(field, status.message())),
     };
     Answered { id, field: frame.map(|frame| (field, frame)) }

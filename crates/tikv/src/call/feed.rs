@@ -75,10 +75,15 @@ pub(super) async fn serve(
             }
             found = step => match found? {
                 Ok(found) => {
+                    let events = stream.events(found);
+                    // Without placement there are no events, and the stream must outlast that.
+                    if events.is_empty() {
+                        continue;
+                    }
                     // A right may have been taken away.
                     let session = services::session(server, caller).await?;
                     stream.registrations.values().try_for_each(|registration| session.need(registration.right))?;
-                    for event in stream.events(found) {
+                    for event in events {
                         let frame = Frame::of(&event);
                         let room = share.unsent.until_room(frame.message().len()).await;
                         outgoing.send(frame.charged(&share.budget, room)?.finish()?)?;

@@ -11,7 +11,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use kontiki_api::health::health_check_response::ServingStatus;
 use kontiki_api::health::{HealthCheckRequest, HealthCheckResponse};
-use kontiki_shards::{Error, Response, Right};
+use kontiki_shards::{Error, Placement, Request, Response, Right};
 use kontiki_tikv_api::kvrpcpb as pb;
 use tonic::Status;
 
@@ -185,10 +185,15 @@ async fn own_call(server: &Server, caller: &Caller, bytes: &[u8]) -> Result<Resp
     }
     let (to, request) = envelope::unpack_request(bytes)?;
     check_addressee(server, to)?;
-    if matches!(request, kontiki_shards::Request::Steer(kontiki_shards::Steer::Join { id: None, .. })) {
+    if matches!(request, Request::Steer(kontiki_shards::Steer::Join { id: None, .. })) {
         server.store.check_level_of_newcomer(caller.supported_level)?;
     }
-    caller.admit(server).await?.call(request).await?
+    let is_status = matches!(
+        request,
+        Request::Counters | Request::Placement(Placement::Cluster | Placement::Ranges(..) | Placement::Range(_))
+    );
+    let session = if is_status { caller.admit_to_status(server).await? } else { caller.admit(server).await? };
+    session.call(request).await?
 }
 
 fn check_addressee(server: &Server, to: envelope::Addressee) -> Result<(), Error> {

@@ -34,10 +34,18 @@ const HEALTH_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Answers a request that is not gRPC.
 pub(crate) async fn respond(server: &Server, caller: &Caller, request: Request<Bytes>) -> Response<Bytes> {
-    if let Some(Err(Denied(text))) = right_for(&request).map(|right| caller.at_once(server).need(right)) {
-        return Refusal::new(StatusCode::FORBIDDEN, text).into_response();
-    }
-    route(server, &request).await.unwrap_or_else(Refusal::into_response)
+    let answer = async {
+        authorize(server, caller, &request).await?;
+        route(server, &request).await
+    };
+    answer.await.unwrap_or_else(Refusal::into_response)
+}
+
+async fn authorize(server: &Server, caller: &Caller, request: &Request<Bytes>) -> Result<(), Refusal> {
+    let Some(right) = right_for(request) else { return Ok(()) };
+    // Monitoring must work during an outage of placement.
+    let session = if right == Right::Monitor { caller.at_once(server) } else { caller.admit(server).await? };
+    session.need(right).map_err(|Denied(text)| Refusal::new(StatusCode::FORBIDDEN, text))
 }
 
 /// The right that a request needs. Probes need none, and neither does what clients ask before they connect.

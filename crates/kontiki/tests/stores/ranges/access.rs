@@ -13,7 +13,7 @@ use kontiki_txn::key::encode;
 use prost::Message;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::super::cluster::{Store, client};
+use super::super::cluster::{Store, client, until_voters};
 use super::grpc::Call;
 use super::{Terminal, commit, state};
 use crate::guarantees::authority::Authority;
@@ -345,4 +345,23 @@ async fn a_store_that_cannot_enforce_the_rights_ends_and_says_why() {
     assert!(kontiki_shards::Node::is_new(&new.data_dir()), "it has not joined");
     second.end(rustix::process::Signal::TERM);
     second.refuses(&flags, "cannot authenticate clients");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_store_that_cannot_confirm_the_permissions_stops_admitting_clients_but_shows_its_status() {
+    let cluster = Guarded::start().await;
+    until_voters(&client(&cluster.stores, Some(cluster.tls("admin"))), &[1, 2]).await;
+    let request = pdpb::GetRegionRequest::default().encode_to_vec();
+    let ask = async |name| cluster.call((name, 0), "/pdpb.PD/GetRegion", &[], &request).await;
+    let is_refused = |said: &str| said.contains("cannot confirm the client");
+
+    cluster.stores[1].signal(rustix::process::Signal::STOP);
+    wait_for(async || Some(ask("admin").await).filter(|said| is_refused(said)).ok_or("it is admitted".to_owned()))
+        .await;
+    assert!(!is_refused(&ask("store").await));
+    cluster.terminal.until(&by("prometheus", ""), |status| status["healthy"] == false).await;
+
+    cluster.stores[1].signal(rustix::process::Signal::CONT);
+    wait_for(async || Some(ask("admin").await).filter(|said| !is_refused(said)).ok_or("it is refused".to_owned()))
+        .await;
 }
