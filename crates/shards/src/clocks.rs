@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use crate::api::StoreId;
 use crate::bug::{self, planted};
 
-/// A store that is alone cannot check its clock when it starts with data. For this long it only hides expired values.
+/// A store that hears no other cannot check its clock when it starts with data. For this long it deletes nothing by age.
 pub const PROBATION: Duration = Duration::from_secs(3_600);
 
 /// What the clocks of one store show, in milliseconds since 1970.
@@ -46,6 +46,8 @@ pub struct Clocks {
     jumped: Option<Duration>,
     /// True if the cluster had no other store at the last comparison.
     is_alone: bool,
+    /// True if the last comparison had the reading of another store.
+    has_witness: bool,
     /// The end of the [`PROBATION`] on the monotonic clock.
     probation_ends: Duration,
     /// The stores whose wall clocks differ from the agreed time, and by how many milliseconds they are ahead.
@@ -94,10 +96,14 @@ impl Clocks {
         self.probation_ends = now + PROBATION;
     }
 
+    /// True if the time rests only on the clock with which this store has recently started.
+    pub fn is_on_probation(&self, now: Duration) -> bool {
+        !self.has_witness && now < self.probation_ends
+    }
+
     /// True if the time is good enough to delete values by it.
     pub fn may_delete(&self, own: StoreId, now: Duration) -> bool {
-        let is_on_probation = self.is_alone && now < self.probation_ends;
-        !is_on_probation && !self.wrong.contains_key(&own)
+        !self.is_on_probation(now) && !self.wrong.contains_key(&own)
     }
 
     /// The time, if the monotonic clock shows `now` and the wall clock `wall_ms`. `None` after a start or a jump, until the
@@ -160,6 +166,7 @@ impl Clocks {
         let time = if is_right { Time::exactly(wall_ms) } else { time };
         (self.compared, self.jumped) = (Some(Comparison { at: now, wall_ms, time }), None);
         self.is_alone = stores == 1;
+        self.has_witness = readings.len() > 1;
         true
     }
 }
@@ -222,7 +229,8 @@ mod tests {
 
     #[test]
     fn a_lone_store_deletes_nothing_by_the_clock_with_which_it_has_just_started() {
-        for (reports, at_once) in [(others(&[]), false), (others(&[(NOON, None)]), true)] {
+        let silent = vec![Report { store: StoreId(2), age_ms: 4_000, reading: None }];
+        for (reports, at_once) in [(others(&[]), false), (silent, false), (others(&[(NOON, None)]), true)] {
             let mut clocks = Clocks::default();
             clocks.begin_probation(second(0));
             assert!(clocks.compare(OWN, (second(0), NOON), &reports, TIMEOUT));

@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use kontiki_cli::Failure;
 use kontiki_cli::output::table::Table;
@@ -24,6 +24,8 @@ use super::cluster::{Cluster, failed, txn_failed};
 const PAGE: u32 = 1024;
 /// Timestamps may be so many milliseconds ahead of the clocks in a sound cluster: each new leader of placement skips a second.
 const AHEAD_MS_MAX: u64 = 30_000;
+/// How long `gc` waits for a store that knows the time.
+const CLOCK_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub async fn list(cluster: &Cluster, args: &SpanArgs, flags: &KeyFlags) -> Result<Answer, Failure> {
     let keyspaces = &cluster.status.keyspaces;
@@ -151,11 +153,33 @@ pub async fn unlock_expired(cluster: &Cluster) -> Result<Answer, Failure> {
     Ok(Answer::new(text, json!({ "transactions": ended.len(), "locks": locks })))
 }
 
+/// The earliest time of day that a store reports. Stores that have just started need a moment to compare their clocks.
+async fn earliest_clock(cluster: &Cluster) -> Option<u64> {
+    let began = Instant::now();
+    loop {
+        let answers = cluster.introductions().await;
+        let earliest = answers.into_iter().filter_map(|(_, introduction)| introduction?.time_ms).min();
+        if earliest.is_some() || began.elapsed() > CLOCK_TIMEOUT {
+            return earliest;
+        }
+        tokio::time::sleep(CLOCK_TIMEOUT / 50).await;
+    }
+}
+
+/// The time of the clocks, if the timestamps are ahead of it. If these have jumped lately, versions are younger than they look.
+fn clock_behind(clock_ms: Option<u64>, now: Timestamp) -> Result<Option<u64>, Failure> {
+    let Some(clock_ms) = clock_ms else {
+        let text = "cannot tell which versions are older than --keep, because no store has reported its time";
+        let advice = "Make sure that this machine can reach the stores at their advertised addresses. If you know that \
+            the cluster's timestamps are not ahead of the real time, pass --by-timestamps.";
+        return Err(Failure::error(text).advising(Some(advice.to_owned())));
+    };
+    Ok((clock_ms.saturating_add(AHEAD_MS_MAX) < now.physical()).then_some(clock_ms))
+}
+
 pub async fn collect_garbage(cluster: &Cluster, keep: Duration, by_timestamps: bool) -> Result<Answer, Failure> {
     let now = cluster.client.timestamp().await.map_err(failed)?;
-    // Timestamps that have once been ahead stay so. If they have jumped lately, versions are younger than they look.
-    let clocks = cluster.introductions().await.into_iter().filter_map(|(_, introduction)| introduction?.time_ms).min();
-    let behind = clocks.filter(|clocks| !by_timestamps && clocks.saturating_add(AHEAD_MS_MAX) < now.physical());
+    let behind = if by_timestamps { None } else { clock_behind(earliest_clock(cluster).await, now)? };
     let millis = behind.unwrap_or(now.physical()).saturating_sub(u64::try_from(keep.as_millis()).unwrap_or(u64::MAX));
     let wanted = Timestamp::of_millis(millis);
     let entries = [cluster.settings(holds::span()).await?, cluster.settings(Hold::scoped_span()).await?].concat();
@@ -197,4 +221,17 @@ pub async fn collect_garbage(cluster: &Cluster, keep: Duration, by_timestamps: b
         );
     }
     Ok(Answer::new(text, json!({ "safe_point": safe_point.to_string(), "time": time(safe_point) })))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn timestamps_are_not_trusted_without_a_clock() {
+        let now = Timestamp::of_millis(100_000);
+        assert!(clock_behind(None, now).is_err());
+        assert_eq!(clock_behind(Some(99_000), now).ok(), Some(None));
+        assert_eq!(clock_behind(Some(1_000), now).ok(), Some(Some(1_000)));
+    }
 }

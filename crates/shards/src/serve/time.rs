@@ -41,6 +41,12 @@ impl Core {
         self.clocks.lock().may_delete(self.id(), self.now()).then_some(agreed / 1_000)
     }
 
+    /// The time from which retention periods are counted back, in milliseconds. `None` while the clock may be far ahead.
+    pub fn time_for_retention(&self) -> Option<u64> {
+        let time = self.time()?;
+        (!self.clocks.lock().is_on_probation(self.now())).then_some(time.earliest_ms)
+    }
+
     pub fn has_wrong_clock(&self, store: StoreId) -> bool {
         self.clocks.lock().wrong.contains_key(&store)
     }

@@ -91,8 +91,7 @@ fn oldest_hold(core: &Core) -> Option<Obstacle> {
 /// The time of day in milliseconds, if this store has to raise the safe points.
 fn time_if_in_charge(core: &Core) -> Option<u64> {
     let leads = core.placement.state().led_by(core.id()).is_some();
-    let time = core.time().filter(|_| leads && core.closure().is_none() && core.has_encoded_keys())?;
-    Some(time.earliest_ms)
+    core.time_for_retention().filter(|_| leads && core.closure().is_none() && core.has_encoded_keys())
 }
 
 async fn step(core: &Core, client: &Client) -> Result<(), TxnError> {

@@ -1,9 +1,11 @@
 //! What placement hands out and keeps.
 
-use kontiki_shards::{Error, Placement, Request, Response, Span, Steer, StoreId};
+use std::time::Duration;
+
+use kontiki_shards::{Decision, Error, Placement, Request, Response, Scope, Span, Steer, StoreId};
 use kontiki_txn::Timestamp;
 
-use crate::support::{Cluster, settings};
+use crate::support::{Cluster, settings, until};
 
 #[tokio::test]
 async fn timestamps_grow_over_restarts_of_every_store() {
@@ -55,4 +57,23 @@ async fn settings_and_keyspaces_are_kept_and_wrong_orders_are_explained() {
         let refusal = cluster.client.call(order).await;
         assert!(matches!(&refusal, Err(Error::Invalid(text)) if text.contains(words)), "{refusal:?}");
     }
+}
+
+#[tokio::test]
+async fn no_retention_period_ends_by_a_clock_that_nothing_has_confirmed() {
+    let mut cluster = Cluster::start(1, settings()).await;
+    cluster.client.decide(&Decision::Keep(0, Some(Duration::from_millis(1)))).await.unwrap();
+    let collect = async |cluster: &Cluster| {
+        let now = cluster.client.timestamp().await.unwrap();
+        let store = cluster.stores.store(StoreId(1));
+        store.announce_safe_point_in(Scope::Keyspace(0), now).await.unwrap()
+    };
+    assert!(collect(&cluster).await > Timestamp::ZERO);
+
+    cluster.stores.stop(StoreId(1)).await;
+    let stopped = Timestamp::of_millis(kontiki_world::time_of_day_ms());
+    cluster.stores.restart(StoreId(1)).await.unwrap();
+    let is_later = async || kontiki_world::time_of_day_ms() > stopped.physical() + 100;
+    until("the period has passed by the clock", is_later).await;
+    assert!(collect(&cluster).await < stopped);
 }
