@@ -147,8 +147,23 @@ pub fn with_marks(cluster: &ClusterStatus, ranges: &[RangeInfo], marks: &[Settin
         found.insert(found.partition_point(|finding| finding.is_problem), finding);
     }
     let policy = Policy::read(marks);
+    if let Some(finding) = unguarded(cluster, &policy) {
+        found.insert(0, finding);
+    }
     found.extend(zones::of(cluster, ranges, &policy).into_iter().chain(space::of(cluster, ranges, &policy)));
     found
+}
+
+/// A store that enforces permissions records its name. Release 0.1.1 does neither.
+fn unguarded(cluster: &ClusterStatus, policy: &Policy) -> Option<Finding> {
+    let has_name = |id: StoreId| policy.stores.get(&id).is_some_and(|profile| profile.name.is_some());
+    let mut holders = cluster.stores.iter().filter(|store| store.is_up && store.replicas > 0);
+    let id = holders.find(|store| !policy.rights.is_empty() && !has_name(store.info.id))?.info.id;
+    let finding = Finding::problem(
+        format!("Access control is on, but store {id} may not enforce it, and could give every client full access."),
+        "Stop that store, and restart it with the current release and mutual TLS.",
+    );
+    Some(finding.see(sharded::STORE_DOWN))
 }
 
 /// The finding for a store that has given its view of the cluster, but no list of ranges.

@@ -124,15 +124,7 @@ impl Health {
             correct(&mut status, &mut ranges, &checkups, is_confirmed);
             let hung: Vec<StoreId> =
                 answers.iter().filter(|(_, answer)| matches!(answer, Err(Absence::Hung))).map(|(id, _)| *id).collect();
-            let mut health = conclude(
-                status,
-                ranges,
-                &checkups,
-                &hung,
-                marks.as_deref().unwrap_or_default(),
-                is_confirmed,
-                elapsed(),
-            );
+            let mut health = conclude(status, ranges, &checkups, &hung, marks.as_deref(), is_confirmed, elapsed());
             for (id, answer) in &answers {
                 if let Err(Absence::Refuses(reason)) = answer {
                     health.note_refusal(*id, reason);
@@ -239,10 +231,12 @@ fn conclude(
     ranges: Vec<RangeInfo>,
     checkups: &BTreeMap<StoreId, Checkup>,
     hung: &[StoreId],
-    marks: &[Setting],
+    marks: Option<&[Setting]>,
     is_confirmed: bool,
     age: Duration,
 ) -> Health {
+    let lacks_marks = marks.is_none() && is_confirmed;
+    let marks = marks.unwrap_or_default();
     let placement = &status.placement.descriptor.voters;
     let is_needed = |store: &&StoreStatus| {
         store.replicas > 0 || placement.contains(&store.info.id) || checkups.contains_key(&store.info.id)
@@ -270,8 +264,8 @@ fn conclude(
         is_confirmed: None,
     }));
 
-    if ranges.is_empty() && is_confirmed {
-        groups.clear(); // any range may lack its majority
+    if ranges.is_empty() && is_confirmed || lacks_marks {
+        groups.clear(); // any range may lack its majority, or the cluster may be closed
     }
 
     let place = |id: &StoreId| stores.iter().position(|store| store.info.id == *id);
@@ -308,7 +302,7 @@ fn conclude(
     // Both only follow from a placement without a majority, which has a finding of its own.
     if ranges.is_empty() && findings::has_majority(&status, &status.placement.descriptor) {
         others.insert(0, findings::no_ranges());
-    } else if !is_confirmed && !others.iter().any(|finding| finding.is_problem) {
+    } else if lacks_marks || !is_confirmed && !others.iter().any(|finding| finding.is_problem) {
         others.insert(0, findings::unconfirmed());
     }
     found.extend(others);

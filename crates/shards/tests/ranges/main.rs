@@ -5,6 +5,7 @@
 mod copy;
 mod destruction;
 mod disks;
+mod health;
 mod placement;
 mod raw;
 mod recovery;
