@@ -55,6 +55,11 @@ pub enum BackupError {
          keys on all stores"
     )]
     DifferentKeys(StoreId, StoreId),
+    #[error(
+        "the first backup would not be encrypted, and store {0} has not confirmed that it has no \
+         --backup-age-key-file either. Start store {0} with the same backup flags, or drain it if it is permanently lost"
+    )]
+    KeysUnknown(StoreId),
     #[error("the stores have different keys in --backup-age-key-file, or only some of them set it")]
     OtherRecipients,
     #[error("{file} was saved, but old backups cannot be removed: {cause}")]

@@ -18,6 +18,7 @@ use kontiki_sync::{Mutex, MutexGuard};
 use kontiki_txn::Timestamp;
 use tokio::sync::watch;
 
+use super::agreement::Sharing;
 use super::branch::{Author, Branches};
 use super::duties::{Listing, Monitor};
 use super::make::{self, Plan};
@@ -444,7 +445,9 @@ impl scheduler::Subject for Service {
             // A backup in the directory of one store is better than none.
             Err(problem @ BackupError::NotShared { .. }) => self.note(Subject::Sharing, Some(&problem)),
             Err(problem) => return Err(problem),
-            Ok(()) => self.note(Subject::Sharing, None),
+            Ok(Sharing::Confirmed) => self.note(Subject::Sharing, None),
+            // The silent store may be the one that an earlier probe has reported.
+            Ok(Sharing::Unknown) => {}
         }
         let plan = Arc::new(Plan { is_scheduled: true, author: self.author(), ..Plan::default() });
         self.monitor.state().plan = Arc::downgrade(&plan);

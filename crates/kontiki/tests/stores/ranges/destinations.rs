@@ -266,6 +266,24 @@ async fn a_store_that_has_lost_its_key_writes_nothing_in_the_clear_and_is_named(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_first_backup_is_not_written_in_the_clear_while_a_store_that_may_have_a_key_is_down() {
+    let dir = tempfile::tempdir().unwrap();
+    let to = format!("--backup-to={}", dir.path().display());
+    let mut cluster = Operated::start(3, &[]).await;
+    for id in 1..=3 {
+        cluster.kill(id);
+    }
+    for store in &mut cluster.stores[..2] {
+        store.start(&[&to]);
+    }
+    cluster.terminal.until("", |status| status.to_string().contains("store 3 has not confirmed")).await;
+    assert_eq!(files(dir.path()), [] as [PathBuf; 0]);
+
+    cluster.terminal.until("drain 3 --no-wait", |_| true).await;
+    until_saved(&cluster.terminal, &format!("--from {}", dir.path().display()), Timestamp::ZERO).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_restart_leaves_no_gap_and_a_restore_leads_around_corrupt_files() {
     let dir = tempfile::tempdir().unwrap();
     let (to, from) = (format!("--backup-to={}", dir.path().display()), format!("--from {}", dir.path().display()));
