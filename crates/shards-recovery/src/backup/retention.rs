@@ -7,7 +7,7 @@ use kontiki_code_size::CollectTree;
 use kontiki_txn::Timestamp;
 
 use crate::error::BackupError;
-use crate::repository::{Backup, Repository};
+use crate::repository::{Backup, Layers, Repository};
 
 /// Files of a backup that has no manifest are left alone for this many milliseconds, because it may still be running.
 const UNFINISHED_MS: u64 = 24 * 3_600_000;
@@ -19,8 +19,8 @@ pub fn apply(repository: &Repository, rule: Retention, scheduled: bool) -> Resul
     // Ages count from the newest backup, so a week of failures does not empty the destination.
     let Some(newest_ms) = all.last().map(|newest| newest.at.physical()) else { return Ok(0) };
     let of_kind: Vec<Backup> = all.iter().copied().filter(|backup| backup.is_scheduled == scheduled).collect();
-    let describe = |backup: &Backup| Candidate { time_ms: backup.at.physical(), is_usable: true, writer: 0 };
-    let expired: BTreeSet<Backup> = rule.expired(&of_kind, describe, newest_ms).into_iter().collect_set();
+    let layers = repository.layers()?;
+    let expired = choose(rule, &of_kind, newest_ms, |backup| is_restorable(repository, backup, &layers));
     let kept: Vec<&Backup> = all.iter().filter(|backup| !expired.contains(backup)).collect();
 
     // A backup uses its own layers and some that its base uses. So only those whose base is gone have to be read.
@@ -42,7 +42,7 @@ pub fn apply(repository: &Repository, rule: Retention, scheduled: bool) -> Resul
     }
     let is_abandoned = |at: Timestamp| at.physical().saturating_add(UNFINISHED_MS) <= newest_ms;
     let has_ended = |at: Timestamp| expired.last().is_some_and(|last| at <= last.at) || is_abandoned(at);
-    for (path, file) in repository.layers()? {
+    for (path, file) in layers {
         let is_needed = owners.contains(&file.backup)
             || inherited.contains(&(file.backup, file.range))
             || file.backup <= unknown_until;
@@ -57,6 +57,42 @@ pub fn apply(repository: &Repository, rule: Retention, scheduled: bool) -> Resul
         destination.remove(path)?;
     }
     Ok(expired.len() as u64)
+}
+
+/// The backups that have expired, and that a restorable one replaces.
+fn choose(
+    rule: Retention,
+    backups: &[Backup],
+    newest_ms: u64,
+    is_restorable: impl Fn(&Backup) -> bool,
+) -> BTreeSet<Backup> {
+    // There can be thousands of scheduled backups, so each is read only when its predecessor is about to be removed.
+    let describe = |backup: &Backup| Candidate {
+        time_ms: backup.at.physical(),
+        is_usable: backup.is_scheduled || is_restorable(backup),
+        writer: 0,
+    };
+    let mut expired = rule.expired(backups, describe, newest_ms);
+    let is_replaced = |old: &Backup| backups.iter().find(|next| *next > old).is_some_and(&is_restorable);
+    while expired.last().is_some_and(|last| !is_replaced(last)) {
+        expired.pop();
+    }
+    expired.into_iter().collect_set()
+}
+
+/// True if the manifest can be read, and all its layers exist.
+fn is_restorable(repository: &Repository, backup: &Backup, layers: &Layers) -> bool {
+    let problem = match repository.manifest(backup) {
+        Ok(manifest) => match repository.missing(manifest.layers(), layers) {
+            Some(path) => BackupError::MissingLayer { path, backup: backup.at },
+            None => return true,
+        },
+        // The destination vouches for the file. Otherwise, nothing would ever expire from a bucket that archives old files.
+        Err(BackupError::Destination(error)) if error.is_archived() => return true,
+        Err(problem) => problem,
+    };
+    tracing::warn!(%problem, "a backup may not be restorable, so it does not replace an older one");
+    false
 }
 
 fn remove_changes(repository: &Repository, until: Timestamp) -> Result<(), BackupError> {

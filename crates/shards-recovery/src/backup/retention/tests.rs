@@ -165,15 +165,15 @@ impl History<'_> {
         let fails_after = self.random.one_in(3).then(|| self.random.below(12));
         *self.memory.fails_after.lock() = fails_after;
         let outcome = apply(&self.repository, retention, scheduled);
-        *self.memory.fails_after.lock() = None;
+        let has_met_error = self.memory.fails_after.lock().take().is_none() && fails_after.is_some();
 
         let context = format!("seed {}, {retention:?}, {outcome:?}", self.seed);
         let kept = self.repository.backups().unwrap();
         let promised = promised(retention, scheduled, &backups);
-        if outcome.is_ok() {
+        if !has_met_error {
+            assert!(outcome.is_ok(), "{context}");
             assert_eq!(kept, promised, "{context}");
         } else {
-            assert!(fails_after.is_some(), "{context}");
             assert!(promised.iter().all(|backup| kept.contains(backup)), "{context}: only {kept:?} are left");
             self.coverage.interrupted_runs += 1;
         }
@@ -281,11 +281,30 @@ fn files_without_a_manifest_stay_for_a_day_unless_a_later_backup_has_expired() {
 #[test]
 fn a_backup_that_cannot_be_read_keeps_every_layer_up_to_its_base() {
     let layers = |it: &Repository| [80, 90].map(|at| it.layer_path(hour(at), RangeId(2))).to_vec();
-    let unreadable = (backup(100, 80).0, b"corrupt".to_vec());
-    assert_eq!(left_of(&[backup(80, 0), backup(90, 80), unreadable], layers), [true, false]);
+    let unreadable = |base| (Backup { is_scheduled: false, ..backup(100, base).0 }, b"corrupt".to_vec());
+    assert_eq!(left_of(&[backup(80, 0), backup(90, 80), unreadable(80), backup(110, 0)], layers), [true, false]);
     let base = (Backup { is_scheduled: false, ..backup(95, 0).0 }, Manifest::default().encode());
-    let unreadable = (backup(100, 95).0, b"corrupt".to_vec());
-    assert_eq!(left_of(&[backup(90, 0), base, unreadable], layers), [false, false], "its base says what it can need");
+    let left = left_of(&[backup(90, 0), base, unreadable(95), backup(110, 0)], layers);
+    assert_eq!(left, [false, false], "its base says what it can need");
+}
+
+#[test]
+fn a_backup_stays_until_a_restorable_one_replaces_it() {
+    let layers = |it: &Repository| [80, 90].map(|at| it.layer_path(hour(at), RangeId(2))).to_vec();
+    let mut incomplete = Manifest::default();
+    incomplete.pieces.push(incomplete.piece_for(&Span::default()));
+    let missing = Layer { backup: hour(100), range: RangeId(2), span: Span::default(), checksum: 0, bytes: 4 };
+    incomplete.pieces[0].layers.push(missing);
+    for manifest in [b"corrupt".to_vec(), incomplete.encode()] {
+        assert_eq!(left_of(&[backup(80, 0), backup(90, 0), (backup(100, 0).0, manifest)], layers), [false, true]);
+    }
+}
+
+#[test]
+fn a_manual_backup_that_cannot_be_read_is_not_among_those_to_keep() {
+    let backups = [1, 2, 3, 4, 5].map(|at| Backup { is_scheduled: false, ..backup(at, 0).0 });
+    let expired = choose(Retention::newest(3), &backups, 5 * HOUR_MS, |backup| backup.at != hour(4));
+    assert_eq!(Vec::from_iter(expired), backups[..1]);
 }
 
 #[test]
