@@ -10,7 +10,7 @@ use kontiki_code_size::CollectTree;
 use kontiki_shards::backup::{Captured, Contents, HOLD_SERVICE, Head};
 use kontiki_shards::{
     Client, ClusterStatus, Decision, Descriptor, Error, Hold, Operation, Placement, Policy, RESTORE_MARK, Request,
-    Response, Right, Row, Setting, Span, Steer,
+    Response, Right, Row, Setting, Span, Steer, StoreState,
 };
 use kontiki_txn::{KeyChange, Timestamp};
 
@@ -40,6 +40,16 @@ pub struct Target {
     /// The common name in the client's certificate.
     pub name: Option<String>,
     pub observer: Arc<dyn Observer>,
+    pub overrides: Overrides,
+}
+
+/// The checks that the operator has overridden.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Overrides {
+    /// A cluster that cannot enforce the backup's permissions may open without them.
+    pub allows_open_access: bool,
+    /// A store that has not reported its size has room for a keyspace.
+    pub assumes_enough_space: bool,
 }
 
 /// What has become of the permissions in the backup.
@@ -49,7 +59,7 @@ pub enum Permissions {
     None,
     /// They are in force. The restoring certificate was `added` if it lacked the permission to administer.
     Restored { added: Option<String> },
-    /// The cluster has refused them for this reason, so every client may do everything.
+    /// The cluster has refused them for this reason, and the operator lets every client do everything.
     Refused(String),
 }
 
@@ -65,7 +75,7 @@ impl Target {
         }
     }
 
-    async fn status(&self) -> Result<ClusterStatus, RestoreError> {
+    pub(super) async fn status(&self) -> Result<ClusterStatus, RestoreError> {
         match self.ask(Placement::Cluster).await? {
             Response::Cluster(status) => Ok(*status),
             _ => Err(BackupError::UnexpectedResponse.into()),
@@ -130,6 +140,7 @@ impl<'a> Restore<'a> {
     /// `mark` names the backup. A restore with the same one takes up the work of another that was interrupted.
     pub async fn begin(target: &'a Target, head: &'a Head, mark: &str) -> Result<Restore<'a>, RestoreError> {
         let restore = Restore { target, head };
+        restore.check_enforceable().await?;
         let mark = Bytes::from(mark.to_owned());
         target.ask(Placement::PutSetting(claim(&mark).start, mark.clone())).await?;
         let marked = restore.set_mark(&mark).await;
@@ -164,6 +175,21 @@ impl<'a> Restore<'a> {
         finish.await.map_err(RestoreError::unfinished)
     }
 
+    /// The cluster would refuse the permissions only at the end, which can be hours away.
+    async fn check_enforceable(&self) -> Result<(), RestoreError> {
+        if self.head.policy().rights.is_empty() || self.target.overrides.allows_open_access {
+            return Ok(());
+        }
+        let policy = self.target.client.policy().await?;
+        let has_name = |id| policy.stores.get(&id).is_some_and(|profile| profile.name.is_some());
+        let stores = self.target.status().await?.stores;
+        let mut present = stores.iter().map(|store| &store.info).filter(|store| store.state != StoreState::Removed);
+        match present.find(|store| !has_name(store.id)) {
+            Some(store) => Err(RestoreError::PermissionsNotEnforced(store.id)),
+            None => Ok(()),
+        }
+    }
+
     /// The user's own permission comes first, because the first one closes the cluster to all others.
     async fn grant_permissions(&self, policy: &Policy) -> Result<Permissions, Error> {
         if policy.rights.is_empty() {
@@ -176,7 +202,9 @@ impl<'a> Restore<'a> {
         }
         for (place, grant) in grants.iter().enumerate() {
             match self.target.client.decide(grant).await {
-                Err(Error::Invalid(reason)) if place == 0 => return Ok(Permissions::Refused(reason)),
+                Err(Error::Invalid(reason)) if place == 0 && self.target.overrides.allows_open_access => {
+                    return Ok(Permissions::Refused(reason));
+                }
                 granted => granted?,
             }
         }

@@ -36,6 +36,11 @@ pub enum RestoreError {
     OwnBackup,
     #[error("a restore requires an empty cluster, but {0}")]
     NotEmpty(Occupant),
+    #[error(
+        "nothing was restored: the backup has permissions, but store {0} cannot enforce them, so every client would \
+         have full access"
+    )]
+    PermissionsNotEnforced(StoreId),
     #[error("the restore of a different backup has not finished ({})", .mark.escape_ascii())]
     OtherRestore { mark: Bytes },
     #[error("another restore has taken over the cluster, so this restore made no changes")]
@@ -64,6 +69,10 @@ pub enum RestoreError {
         units::shown(*.quota)
     )]
     OverStoreQuota { store: StoreId, needed: u64, quota: u64 },
+    #[error(
+        "no key was changed: store {0} has not reported its size and quota, so it may have no room for the keyspace"
+    )]
+    SpaceUnknown(StoreId),
     #[error("{cause}")]
     KeyspaceIncomplete { cause: Box<RestoreError>, keyspace: String, flags: String },
     #[error(transparent)]
@@ -157,6 +166,15 @@ impl RestoreError {
             }
             RestoreError::NotEmpty(_) => {
                 "Start the stores with empty data directories, and restore before clients connect.".to_owned()
+            }
+            RestoreError::PermissionsNotEnforced(_) => {
+                "Start all stores with mutual TLS (--cert-file and --trusted-ca-file, without --allow-plaintext). To \
+                 restore the data without the permissions, pass --allow-open-access."
+                    .to_owned()
+            }
+            RestoreError::SpaceUnknown(_) => {
+                "Start that store. If you know that it has enough room or no quota, pass --assume-enough-space."
+                    .to_owned()
             }
             RestoreError::OtherRestore { .. } => {
                 "To finish the earlier restore, run it again with the same --time. Otherwise, restore into a new \

@@ -3,12 +3,13 @@
 //! The keys are written as a client writes them. So feeds and later backups see them, and quotas hold.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::TryStreamExt as _;
 use kontiki_code_size::CollectTree;
 use kontiki_shards::{
-    Client, Keyspace, Placement, Raw, RawPut, Request, Response, Scope, Space, Span, Steer, TxnError, TxnOptions,
+    Client, ClusterStatus, Keyspace, Raw, RawPut, Request, Response, Scope, Space, Span, Steer, TxnError, TxnOptions,
 };
 use kontiki_txn::KeyChange;
 
@@ -17,7 +18,7 @@ use super::cluster::Target;
 use super::error::RestoreError;
 use super::piece::Versions;
 use super::portions::{Sink, in_portions};
-use super::room::{check_stores, fits};
+use super::room::{check_stores, fits, unreported};
 use crate::error::BackupError;
 use crate::progress::Stage;
 use crate::writes;
@@ -28,6 +29,8 @@ const AT_ONCE: usize = 4;
 const DELETED_AT_A_TIME: u32 = 256;
 /// The bytes of a key that name its keyspace.
 const PREFIX_BYTES: usize = 4;
+/// Longest wait for the report of a store that is up.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Values by their keys without the keyspace. `None` deletes one.
 type Values = BTreeMap<Bytes, Option<Bytes>>;
@@ -95,12 +98,28 @@ impl<'a> KeyspaceRestore<'a> {
         })
     }
 
+    /// The cluster, once the stores of the keyspace have reported their sizes.
+    async fn reported_status(&self) -> Result<ClusterStatus, RestoreError> {
+        let Target { host, client, overrides, .. } = self.target;
+        let until = host.now() + REPORT_TIMEOUT;
+        loop {
+            let status = self.target.status().await?;
+            if overrides.assumes_enough_space {
+                return Ok(status);
+            }
+            let ranges = client.ranges(Span::default()).await?;
+            match unreported(&status, &ranges, self.into.id).first() {
+                None => return Ok(status),
+                Some(store) if store.is_up && host.now() < until => host.pause(REPORT_TIMEOUT / 50).await,
+                Some(store) => return Err(RestoreError::SpaceUnknown(store.info.id)),
+            }
+        }
+    }
+
     /// What is deleted keeps its space as old versions, so there must be room for both.
     async fn check_room(&self, has_keys: bool) -> Result<(), RestoreError> {
         let client = &self.target.client;
-        let Response::Cluster(status) = client.call(Request::Placement(Placement::Cluster)).await? else {
-            return Err(BackupError::UnexpectedResponse.into());
-        };
+        let status = self.reported_status().await?;
         // An empty keyspace that reaches its own quota loses nothing, and stops no other.
         let limits = client.policy().await?.keyspaces.remove(&self.into.id);
         let own_quota = limits.and_then(|limits| limits.quota_bytes).filter(|_| has_keys);

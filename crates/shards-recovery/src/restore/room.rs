@@ -1,12 +1,29 @@
 //! Whether the stores have room for a keyspace restore. A store that it fills refuses the writes of all keyspaces.
 
-use kontiki_shards::{ClusterStatus, RangeInfo, Scope, StoreId, StoreState};
+use kontiki_shards::{ClusterStatus, RangeInfo, Scope, StoreId, StoreLoad, StoreState, StoreStatus};
 
 use super::error::RestoreError;
 
 /// The sizes are estimates, so a tenth of the quota stays free.
 pub(super) fn fits(bytes: u64, quota: u64) -> bool {
     bytes <= quota / 10 * 9
+}
+
+/// The stores with ranges of a keyspace whose size and quota are unknown. A new leader of placement has no earlier reports.
+pub(super) fn unreported<'s>(status: &'s ClusterStatus, ranges: &[RangeInfo], keyspace: u32) -> Vec<&'s StoreStatus> {
+    let own = ranges_of(keyspace, ranges);
+    holders(status, &own).filter(|store| store.load == StoreLoad::default()).collect()
+}
+
+fn ranges_of(keyspace: u32, ranges: &[RangeInfo]) -> Vec<&RangeInfo> {
+    let spans = Scope::spans(keyspace);
+    ranges.iter().filter(|range| spans.iter().any(|span| span.intersect(&range.descriptor.span).is_some())).collect()
+}
+
+/// The balancer moves nothing to a store that is nearly full, so only the present holders count.
+fn holders<'s>(status: &'s ClusterStatus, ranges: &[&RangeInfo]) -> impl Iterator<Item = &'s StoreStatus> {
+    let serving = status.stores.iter().filter(|store| store.info.state == StoreState::Serving);
+    serving.filter(move |store| ranges.iter().any(|range| range.descriptor.has(store.info.id)))
 }
 
 /// Refuses to add so many bytes to a keyspace, if a store would then be over its quota.
@@ -16,17 +33,13 @@ pub(super) fn check_stores(
     keyspace: u32,
     added: u64,
 ) -> Result<(), RestoreError> {
-    let spans = Scope::spans(keyspace);
-    let is_own = |range: &&RangeInfo| spans.iter().any(|span| span.intersect(&range.descriptor.span).is_some());
-    let own: Vec<&RangeInfo> = ranges.iter().filter(is_own).collect();
+    let own = ranges_of(keyspace, ranges);
     let bytes_on = |store: Option<StoreId>| -> u64 {
         let there = own.iter().filter(|range| store.is_none_or(|store| range.descriptor.has(store)));
         there.map(|range| range.bytes).sum()
     };
-    let serving = status.stores.iter().filter(|store| store.info.state == StoreState::Serving);
-    let stores = serving.clone().count() as u64;
-    // The balancer moves nothing to a store that is nearly full, so only the present holders count.
-    for store in serving.filter(|store| own.iter().any(|range| range.descriptor.has(store.info.id))) {
+    let stores = status.stores.iter().filter(|store| store.info.state == StoreState::Serving).count() as u64;
+    for store in holders(status, &own) {
         let Some(quota) = store.load.quota else { continue };
         // New keys land where the keyspace is now, and the balancer then spreads them over all stores.
         let at_first = part(added, bytes_on(Some(store.info.id)), bytes_on(None));

@@ -258,6 +258,10 @@ pub(super) enum Command {
     Restore {
         /// Backup file, optionally compressed with gzip or zstd, or - for standard input
         file: PathBuf,
+        /// If the cluster cannot enforce the backup's permissions, restore without them. Every client then has full
+        /// access
+        #[arg(long)]
+        allow_open_access: bool,
     },
     /// Verify a backup file and summarize its contents. Does not need a running cluster
     Check {
@@ -357,6 +361,10 @@ pub(super) enum BackupsCommand {
         moment: MomentArgs,
         #[command(flatten)]
         keyspace: RestoredKeyspace,
+        /// If the cluster cannot enforce the backup's permissions, restore without them. Every client then has full
+        /// access
+        #[arg(long, conflicts_with = "keyspace")]
+        allow_open_access: bool,
     },
 }
 
@@ -400,6 +408,9 @@ pub(super) struct RestoredKeyspace {
     /// Overwrite the current contents of the target keyspace. Stop its clients first. Requires --time or --backup
     #[arg(long, requires = "keyspace")]
     pub replace: bool,
+    /// Restore the keyspace even if one of its stores is down and its size and quota are unknown
+    #[arg(long, requires = "keyspace")]
+    pub assume_enough_space: bool,
 }
 
 #[derive(Subcommand, Debug)]

@@ -18,7 +18,7 @@ pub use kontiki_shards::health::printable;
 use kontiki_shards::{Client, ClusterStatus, Error, Placement, RangeId, RangeInfo, Request, Response, Service as _};
 use kontiki_shards::{Setting, Span, Standing, Steer, StoreId, StoreState, StoreStatus, TxnError};
 use kontiki_shards_recovery::restore::RestoreError;
-use kontiki_shards_recovery::restore::cluster::Target;
+use kontiki_shards_recovery::restore::cluster::{Overrides, Target};
 use kontiki_tikv::operator::keys::{self, Form};
 use kontiki_tikv::{Introduction, Remote};
 use kontiki_tls::{Connector, ConnectorFiles};
@@ -217,9 +217,9 @@ impl Cluster {
     }
 
     /// This cluster as the target of a restore.
-    pub fn as_target(&self) -> Target {
+    pub fn as_target(&self, overrides: Overrides) -> Target {
         let observer = Arc::new(ProgressLine::default());
-        Target { host: Host::real(), client: self.client.clone(), name: self.name.clone(), observer }
+        Target { host: Host::real(), client: self.client.clone(), name: self.name.clone(), observer, overrides }
     }
 
     /// A restore's error, as the user sees it.

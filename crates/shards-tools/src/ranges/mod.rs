@@ -102,9 +102,9 @@ async fn answer(args: &RangesArgs) -> Result<Answer, Failure> {
         Command::Gc { keep, by_timestamps } => locks::collect_garbage(&open().await?, *keep, *by_timestamps).await,
         Command::Backups(command) => backups::run(command, &args.connection).await,
         Command::Backup { file } => backup::save(&open().await?, file).await,
-        Command::Restore { file } => {
+        Command::Restore { file, allow_open_access } => {
             let checked = backup::Checked::open(file)?;
-            backup::restore(&open().await?, checked).await
+            backup::restore(&open().await?, checked, *allow_open_access).await
         }
         Command::Check { file } => backup::check(file),
         Command::Import { from, copy } => copy::run(Direction::Import, from, copy, &args.connection).await,

@@ -15,7 +15,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::super::cluster::{Store, client, until_voters};
 use super::grpc::Call;
-use super::{Terminal, commit, state};
+use super::{Operated, Terminal, commit, state};
 use crate::guarantees::authority::Authority;
 use crate::support::wait_for;
 
@@ -364,4 +364,19 @@ async fn a_store_that_cannot_confirm_the_permissions_stops_admitting_clients_but
     cluster.stores[1].signal(rustix::process::Signal::CONT);
     wait_for(async || Some(ask("admin").await).filter(|said| !is_refused(said)).ok_or("it is refused".to_owned()))
         .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_drops_the_permissions_only_if_the_operator_allows_it() {
+    let source = Guarded::start().await;
+    source.terminal.text(&by("admin", "backup file")).await;
+    source.terminal.text(&by("admin", "backups now --to place")).await;
+    let from_file = format!("restore {}", source.terminal.path("file").display());
+    let from_destination = format!("backups restore --from {}", source.terminal.path("place").display());
+    for line in [from_file, from_destination] {
+        let target = Operated::start(1, &[]).await;
+        target.terminal.refuses(&line, "store 1 cannot enforce them").await;
+        assert!(!target.terminal.text("keyspace list").await.contains("bank"));
+        assert!(target.terminal.text(&format!("{line} --allow-open-access")).await.contains("NOT restored"));
+    }
 }

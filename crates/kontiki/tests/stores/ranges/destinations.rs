@@ -144,6 +144,30 @@ async fn one_keyspace_comes_back_into_a_cluster_that_goes_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_keyspace_is_not_restored_onto_a_store_whose_quota_is_unknown() {
+    let mut cluster = Operated::start(3, &[]).await;
+    commit(&keyspace(&cluster, "shop").await, &[("k", "v")]).await;
+    cluster.terminal.text("backups now --to place").await;
+    // Whoever leads placement afterwards has never had a report of store 3.
+    for id in 1..=3 {
+        cluster.kill(id);
+    }
+    for store in &mut cluster.stores[..2] {
+        store.start(&[]);
+    }
+    cluster.terminal.until("get k --txn --keyspace shop", |_| true).await;
+    let restore = "backups restore --from place --keyspace shop --into copy";
+    wait_for(async || {
+        let output = cluster.terminal.run("simple", restore).await;
+        assert!(!output.status.success(), "{output:?}");
+        let error = String::from_utf8(output.stderr).unwrap();
+        if error.contains("store 3 has not reported its size") { Ok(()) } else { Err(error) }
+    })
+    .await;
+    cluster.terminal.text(&format!("{restore} --assume-enough-space")).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_backup_saves_what_has_changed_and_outlives_those_on_which_it_builds() {
     let (source, target) = tokio::join!(Operated::start(1, &[]), Operated::start(1, &[]));
     let (terminal, raw, mut random) =

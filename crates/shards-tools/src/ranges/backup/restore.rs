@@ -3,7 +3,7 @@
 use futures_util::{StreamExt as _, stream};
 use kontiki_cli::Failure;
 use kontiki_shards_recovery::restore::RestoreError;
-use kontiki_shards_recovery::restore::cluster::{Permissions, Restore};
+use kontiki_shards_recovery::restore::cluster::{Overrides, Permissions, Restore};
 use kontiki_tikv::operator::keys;
 
 use super::checked::{Checked, describe, name, refusal};
@@ -20,11 +20,11 @@ enum SourceError {
     Changed(String),
 }
 
-pub async fn restore(cluster: &Cluster, backup: Checked) -> Result<Answer, Failure> {
+pub async fn restore(cluster: &Cluster, backup: Checked, allows_open_access: bool) -> Result<Answer, Failure> {
     let head = &backup.head;
     let mark = format!("cluster {} at {}, checksum {:08x}", head.cluster, time(head.timestamp), backup.checksum);
     let mut reader = backup.reader().map_err(|fault| refusal(&backup.path, &fault))?;
-    let target = cluster.as_target();
+    let target = cluster.as_target(Overrides { allows_open_access, ..Overrides::default() });
     let work = async {
         let restore = Restore::begin(&target, head, &mark).await?;
         let pages = stream::iter(std::iter::from_fn(|| reader.rows().transpose()));

@@ -7,6 +7,7 @@ mod source;
 
 use kontiki_cli::Failure;
 use kontiki_shards_recovery::restore::Moment;
+use kontiki_shards_recovery::restore::cluster::Overrides;
 use kontiki_txn::Timestamp;
 
 use super::answer::Answer;
@@ -26,7 +27,7 @@ pub async fn run(command: &Command, connection: &Connection) -> Result<Answer, F
         }
         Command::List { source } => inspect::list(source::survey(source, connection).await?).await,
         Command::Verify { source, all } => inspect::verify(source::survey(source, connection).await?, *all).await,
-        Command::Restore { source, moment, keyspace } => {
+        Command::Restore { source, moment, keyspace, allow_open_access } => {
             if keyspace.replace && moment.time.is_none() && moment.backup.is_none() {
                 let advice =
                     "Without either flag, the keyspace would be restored to its latest state, which would change \
@@ -37,14 +38,18 @@ pub async fn run(command: &Command, connection: &Connection) -> Result<Answer, F
             let moment = Moment { backup: moment.backup.map(Timestamp), time: moment.time };
             let mut chosen = source::choose(source, moment, connection).await?;
             let cluster = Cluster::open(connection).await?;
+            let target = cluster.as_target(Overrides {
+                allows_open_access: *allow_open_access,
+                assumes_enough_space: keyspace.assume_enough_space,
+            });
             if let Some(name) = &keyspace.keyspace {
-                return restore::keyspace(&cluster, &chosen, name, keyspace).await;
+                return restore::keyspace(&cluster, &target, &chosen, name, keyspace).await;
             }
-            let unfinished = cluster.as_target().unfinished(chosen.repository.cluster).await;
+            let unfinished = target.unfinished(chosen.repository.cluster).await;
             if let Some(begun) = unfinished.map_err(restore_failed)?.filter(|_| moment == Moment::default()) {
                 chosen = source::choose(source, begun, connection).await?;
             }
-            restore::cluster(&cluster, &chosen).await
+            restore::cluster(&cluster, &target, &chosen).await
         }
     }
 }

@@ -1,6 +1,7 @@
 //! `backups restore`.
 
 use kontiki_cli::Failure;
+use kontiki_shards_recovery::restore::cluster::Target;
 use kontiki_shards_recovery::restore::keyspace::KeyspaceRestore;
 use kontiki_shards_recovery::restore::{self, Chosen};
 use kontiki_tikv::operator::keys::quote;
@@ -11,8 +12,8 @@ use crate::ranges::args::RestoredKeyspace;
 use crate::ranges::backup::remark_on;
 use crate::ranges::cluster::Cluster;
 
-pub async fn cluster(cluster: &Cluster, chosen: &Chosen) -> Result<Answer, Failure> {
-    let restored = restore::cluster::restore(&cluster.as_target(), chosen).await;
+pub async fn cluster(cluster: &Cluster, target: &Target, chosen: &Chosen) -> Result<Answer, Failure> {
+    let restored = restore::cluster::restore(target, chosen).await;
     let permissions = restored.map_err(|error| cluster.not_restored(error))?;
     let json = json!({
         "cluster": chosen.manifest.head.cluster.to_string(),
@@ -25,13 +26,13 @@ pub async fn cluster(cluster: &Cluster, chosen: &Chosen) -> Result<Answer, Failu
 
 pub async fn keyspace(
     cluster: &Cluster,
+    target: &Target,
     chosen: &Chosen,
     name: &str,
     args: &RestoredKeyspace,
 ) -> Result<Answer, Failure> {
-    let target = cluster.as_target();
     let into = args.into.as_deref().unwrap_or(name);
-    let restore = KeyspaceRestore::prepare(&target, chosen, name, into, args.replace).await;
+    let restore = KeyspaceRestore::prepare(target, chosen, name, into, args.replace).await;
     let restore = restore.map_err(|error| cluster.not_restored(error))?;
     let shown = quote(into.as_bytes());
     eprintln!(

@@ -9,7 +9,7 @@ use kontiki_shards::{Client, Scope, Space, Span};
 use kontiki_shards_recovery::backup::branch::{Author, Branches};
 use kontiki_shards_recovery::backup::make::{self, Plan};
 use kontiki_shards_recovery::repository::Repository;
-use kontiki_shards_recovery::restore::cluster::{self, Target};
+use kontiki_shards_recovery::restore::cluster::{self, Overrides, Target};
 use kontiki_shards_recovery::restore::keyspace::KeyspaceRestore;
 use kontiki_shards_recovery::restore::piece::Versions;
 use kontiki_shards_recovery::restore::{Catalog, Chosen, Moment, RestoreError};
@@ -66,7 +66,9 @@ pub fn own_branch(scene: &mut Scene<'_, '_>) -> Result<Option<u32>, Violation> {
 }
 
 fn target(host: &Host, worker: &Worker) -> Target {
-    Target { host: host.clone(), client: worker.client.clone(), name: None, observer: Arc::new(Silent) }
+    // Drills run while stores are down.
+    let overrides = Overrides { assumes_enough_space: true, ..Overrides::default() };
+    Target { host: host.clone(), client: worker.client.clone(), name: None, observer: Arc::new(Silent), overrides }
 }
 
 /// Starts drills that continue until the clients must rest.
