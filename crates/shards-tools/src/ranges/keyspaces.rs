@@ -16,19 +16,19 @@ use tokio::time::{sleep, timeout};
 use super::answer::{Answer, time};
 use super::args::{LimitArgs, OrNone};
 use super::cluster::{Cluster, failed, unexpected};
-use super::status::POLICY_TIMEOUT;
 
 /// How long a deletion without a grace period waits for the name to become free.
 const EXPIRY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The limits and safe points are shown only if there are any.
-pub async fn list(cluster: &Cluster) -> Answer {
-    let status = &cluster.status;
-    let policy = timeout(POLICY_TIMEOUT, cluster.client.policy()).await.ok().and_then(Result::ok).unwrap_or_default();
+pub async fn list(cluster: &Cluster) -> Result<Answer, Failure> {
+    // Without the policy, deleted keyspaces would look alive. Reading it also brings the store's list up to date.
+    let policy = cluster.client.policy().await.map_err(failed)?;
+    let status = cluster.current().await?;
     let usual = policy.keep(status.stores.iter().map(|store| &store.info));
     let has_more = !policy.keyspaces.is_empty() || !policy.safe_points.is_empty() || usual.is_some();
     let needs_sizes = has_more || !policy.deletions.is_empty();
-    let ranges = if needs_sizes { cluster.client.ranges(Span::default()).await.ok() } else { None };
+    let ranges = if needs_sizes { Some(cluster.client.ranges(Span::default()).await.map_err(failed)?) } else { None };
     let (mut rows, mut all) = (Vec::new(), Vec::new());
     for Keyspace { id, name } in status.keyspaces.iter().filter(|keyspace| !policy.deletions.contains_key(&keyspace.id))
     {
@@ -62,7 +62,7 @@ pub async fn list(cluster: &Cluster) -> Answer {
     if !deleted.is_empty() {
         listed["deleted"] = deleted.into();
     }
-    Answer::new(text, listed)
+    Ok(Answer::new(text, listed))
 }
 
 /// Describes the deleted keyspaces that still have data, and adds a line for each to the text.

@@ -78,7 +78,7 @@ async fn answer(args: &RangesArgs) -> Result<Answer, Failure> {
         }
         Command::Balance { switch } => administration::balance(&open().await?, *switch == Switch::On).await,
         Command::Replicas { number } => administration::replicas(&open().await?, *number).await,
-        Command::Keyspace(KeyspaceCommand::List) => Ok(keyspaces::list(&open().await?).await),
+        Command::Keyspace(KeyspaceCommand::List) => keyspaces::list(&open().await?).await,
         Command::Keyspace(KeyspaceCommand::Create { name, limits }) => {
             keyspaces::create(&open().await?, name, limits).await
         }

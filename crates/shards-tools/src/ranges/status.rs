@@ -21,8 +21,8 @@ use super::cluster::{Cluster, failed, printable, unexpected};
 
 /// The overview shows so many ranges, so that the findings stay on the screen.
 const OVERVIEW_RANGES: usize = 20;
-/// Longest wait for labels and limits, which are only an addition to a list.
-pub const POLICY_TIMEOUT: Duration = Duration::from_secs(1);
+/// Longest wait for labels, which are only an addition to a list.
+const POLICY_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub async fn overview(cluster: &Cluster) -> Result<Answer, Failure> {
     let health = cluster.health().await?;
@@ -74,7 +74,10 @@ fn summary(status: &ClusterStatus, verdict: &ClusterHealth) -> String {
 pub async fn stores(cluster: &Cluster) -> Answer {
     // The stores are listed also while placement has no majority.
     let policy = tokio::time::timeout(POLICY_TIMEOUT, cluster.client.policy()).await;
-    let policy = policy.ok().and_then(Result::ok).unwrap_or_default();
+    let policy = policy.ok().and_then(Result::ok).unwrap_or_else(|| {
+        eprintln!("The placement service is not responding, so this list has no labels and may be out of date.");
+        Policy::default()
+    });
     // Placement's records can be stale. They are all that a user gets who may not ask the stores themselves.
     let stores = cluster.health().await.map_or_else(|_| cluster.status.stores.clone(), |health| health.status.stores);
     let labelled = |store: &StoreStatus| {

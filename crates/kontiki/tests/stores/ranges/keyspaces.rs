@@ -159,3 +159,11 @@ async fn a_full_store_takes_deletions_that_also_write() {
     let cluster = Operated::start(1, &["--quota-bytes=1048576"]).await;
     remove_files_while_full(&cluster, &keyspace(&cluster, "files").await).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_list_fails_if_it_cannot_tell_which_keyspaces_are_deleted() {
+    let mut cluster = Operated::start(2, &[]).await;
+    cluster.kill(2);
+    let output = cluster.terminal.run("simple", "--command-timeout 2s keyspace list").await;
+    assert!(!output.status.success() && output.stdout.is_empty(), "{output:?}");
+}
