@@ -36,6 +36,10 @@ pub struct CopyArgs {
     /// Only compare the two clusters. Exits with status 1 if they differ
     #[arg(long, conflicts_with = "replace")]
     pub verify_only: bool,
+    /// Copy a keyspace that collects its own garbage although the source cannot report its safe point. Stop that
+    /// keyspace's garbage collection first
+    #[arg(long, requires = "txn")]
+    pub assume_gc_stopped: bool,
     /// Use TLS for the other cluster, and verify it against the certificate authorities (CAs) in this file
     #[arg(long, value_name = "FILE")]
     pub tikv_cacert: Option<PathBuf>,

@@ -57,6 +57,9 @@ pub async fn run(
 
     let destination_side = side(&destination, Role::Destination, args, patience).await?;
     let snapshot = Snapshot::take(&source, args.txn, patience).await?;
+    if !args.assume_gc_stopped {
+        snapshot.check_observable().await?;
+    }
     let at = snapshot.at;
     let work = async {
         let copy = KeyCopy {

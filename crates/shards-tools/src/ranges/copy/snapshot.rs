@@ -36,6 +36,19 @@ impl<'c> Snapshot<'c> {
         Ok(Snapshot { at, source, is_needed, patience })
     }
 
+    /// Refuses a source whose garbage collection could pass the snapshot unnoticed.
+    pub async fn check_observable(&self) -> Result<(), Failure> {
+        let is_hidden = async || self.source.hides_safe_point().await;
+        if !self.is_needed || !retrying(self.patience, is_hidden).await.map_err(failed)? {
+            return Ok(());
+        }
+        let text = "the source keyspace collects its own garbage, and this version of PD cannot report its safe point, \
+            so the copy could miss keys";
+        let advice =
+            "Stop the keyspace's garbage collection until the copy has finished, and pass --assume-gc-stopped.";
+        Err(Failure::error(text).advising(Some(advice.to_owned())))
+    }
+
     /// Runs work that reads at the snapshot. Its result counts only if the snapshot was intact until the end.
     pub async fn protecting<T>(&self, work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
         if !self.is_needed {

@@ -35,6 +35,8 @@ pub struct TikvCluster {
     id: u64,
     /// `None` selects API version 1.
     keyspace: Option<u32>,
+    /// True if that keyspace advances its own safe point.
+    has_keyspace_level_gc: bool,
     directory: Mutex<Directory>,
 }
 
@@ -55,11 +57,12 @@ impl TikvCluster {
             endpoints,
             id: 0,
             keyspace: None,
+            has_keyspace_level_gc: false,
             directory: Mutex::default(),
         };
         cluster.id = cluster.identify().await?;
         if let Some(name) = keyspace {
-            cluster.keyspace = Some(cluster.load_keyspace(name).await?);
+            cluster.select_keyspace(name).await?;
         }
         Ok(Arc::new(cluster))
     }

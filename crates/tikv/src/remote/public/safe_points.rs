@@ -55,18 +55,30 @@ impl TikvCluster {
     /// # Errors
     /// If PD cannot be reached.
     pub async fn safe_point(&self) -> Result<Timestamp, Error> {
-        // A keyspace can have a safe point of its own, which only recent versions of PD report.
-        if let Some(keyspace_id) = self.keyspace {
-            let keyspace_scope = Some(pdpb::KeyspaceScope { keyspace_id, keyspace_identity: None });
-            let request = pdpb::GetGcStateRequest { header: self.header(), keyspace_scope, exclude_gc_barriers: true };
-            match self.call_pd(Method::GetGCState, &request, |it: &mut pdpb::GetGcStateResponse| it.header.take()).await
-            {
-                Err(CallError::Unimplemented(_)) => {}
-                response => return Ok(Timestamp(response?.gc_state.map_or(0, |state| state.gc_safe_point))),
-            }
+        if let Some(own) = self.safe_point_of_keyspace().await? {
+            return Ok(own);
         }
         let request = pdpb::GetGcSafePointRequest { header: self.header() };
         let header_of = |it: &mut pdpb::GetGcSafePointResponse| it.header.take();
         Ok(Timestamp(self.call_pd(Method::GetGCSafePoint, &request, header_of).await?.safe_point))
+    }
+
+    /// True if the keyspace has a safe point of its own, which [`TikvCluster::safe_point`] cannot see.
+    ///
+    /// # Errors
+    /// If PD cannot be reached.
+    pub async fn hides_safe_point(&self) -> Result<bool, Error> {
+        Ok(self.has_keyspace_level_gc && self.safe_point_of_keyspace().await?.is_none())
+    }
+
+    /// Only recent versions of PD report it.
+    async fn safe_point_of_keyspace(&self) -> Result<Option<Timestamp>, Error> {
+        let Some(keyspace_id) = self.keyspace else { return Ok(None) };
+        let keyspace_scope = Some(pdpb::KeyspaceScope { keyspace_id, keyspace_identity: None });
+        let request = pdpb::GetGcStateRequest { header: self.header(), keyspace_scope, exclude_gc_barriers: true };
+        match self.call_pd(Method::GetGCState, &request, |it: &mut pdpb::GetGcStateResponse| it.header.take()).await {
+            Err(CallError::Unimplemented(_)) => Ok(None),
+            response => Ok(Some(Timestamp(response?.gc_state.map_or(0, |state| state.gc_safe_point)))),
+        }
     }
 }
