@@ -38,8 +38,11 @@ impl Leaderless<'_> {
 /// Whether there may be a tenant for which none of these members sees a leader. If the members miss the leaders of
 /// different tenants, each tenant still has one.
 pub(crate) fn have_no_leader(statuses: &[&MemberStatus]) -> bool {
-    let reports: Option<Vec<Leaderless<'_>>> = statuses.iter().map(|status| Leaderless::of(status)).collect();
-    let Some(reports) = reports else { return false };
+    // A member says nothing about the leaders of tenants that it cannot serve.
+    let is_blind = |notice: &Notice| matches!(notice, Notice::TenantsUnserved(_) | Notice::NoDirectory(_));
+    let witnesses = statuses.iter().filter(|status| !status.notices.iter().any(is_blind));
+    let reports: Option<Vec<Leaderless<'_>>> = witnesses.map(|status| Leaderless::of(status)).collect();
+    let Some(reports) = reports.filter(|reports| !reports.is_empty()) else { return false };
     let is_in_all = |name: &String| reports.iter().all(|report| report.may_include(name));
     reports.iter().all(|report| !report.is_complete) || reports.iter().flat_map(|report| report.names).any(is_in_all)
 }

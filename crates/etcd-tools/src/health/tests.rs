@@ -370,4 +370,7 @@ fn tenants_are_down_only_if_no_member_sees_their_leader() {
     assert_eq!(judge(&facts).verdict.state.word(), "degraded");
     facts.answers[0] = answer(1, |_| ());
     assert_eq!(judge(&facts).verdict.state.word(), "degraded");
+    let unserved = Notice::TenantsUnserved("cannot serve 1 of the tenants".to_owned());
+    facts.answers[0] = answer(1, |status| status.errors.push(unserved.to_string()));
+    assert_eq!(judge(&facts).verdict.state.word(), "down");
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::Site;
-use crate::support::{http_get, run, told, until};
+use crate::support::{eventually, http_get, run, told, until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_check_before_a_forced_recovery_shows_which_survivor_has_more_of_a_tenant() {
@@ -74,7 +74,12 @@ async fn a_tenant_that_still_lacks_a_voter_counts_for_the_health_and_for_prestop
     let prestop = tokio::time::timeout(Duration::from_secs(5), http_get(site.cluster.client_port(0), "/prestop"));
     assert!(prestop.await.is_err(), "the tenant needs this member");
     site.cluster.kill(0);
-    until("the tenant is down", || status(&site).contains("Writes to some tenants have stopped. Start m0."));
+    eventually(|| {
+        let shown = status(&site);
+        // The tenant may have promoted m2 meanwhile, which cannot serve it.
+        let verdicts = ["Writes to some tenants have stopped. Start m0.", "Some tenants have no leader."];
+        if verdicts.iter().any(|verdict| shown.contains(verdict)) { Ok(()) } else { Err(shown) }
+    });
 
     site.cluster.start_member(0).await;
     site.cluster.kill(2);
