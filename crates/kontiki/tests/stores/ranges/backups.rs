@@ -131,6 +131,9 @@ async fn a_restore_takes_only_a_whole_file_and_an_empty_cluster_and_can_be_repea
         std::fs::write(target.terminal.path(name), bytes).unwrap();
     }
     target.terminal.refuses("backup large", "is a backup of another cluster").await;
+    std::fs::write(target.terminal.path("headless"), &whole[..24]).unwrap();
+    target.terminal.refuses("backup headless", "cannot be read").await;
+    std::fs::remove_file(target.terminal.path("headless")).unwrap();
     target.terminal.refuses("restore cut", "cut is incomplete").await;
     target.terminal.refuses("restore flipped", "flipped is corrupt").await;
     assert_eq!(target.terminal.json("").await["healthy"], true);

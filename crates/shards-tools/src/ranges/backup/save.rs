@@ -43,10 +43,10 @@ pub async fn save(cluster: &Cluster, path: &Path) -> Result<Answer, Failure> {
     }
 
     let (head, totals) = write(cluster, part.as_file(), failed, interrupted).await?;
-    let other = cluster_with_rows(path).filter(|other| *other != head.cluster);
-    if totals.rows == 0 && other.is_some() {
+    let suffix = suffix_for_keeping(path, head.cluster);
+    if totals.rows == 0 && suffix.is_some() {
         let text = format!(
-            "refusing to overwrite {}: it is a backup of another cluster, and this cluster is empty",
+            "refusing to overwrite {}: it is a backup of another cluster or cannot be read, and this cluster is empty",
             name(path)
         );
         let advice =
@@ -64,11 +64,13 @@ pub async fn save(cluster: &Cluster, path: &Path) -> Result<Answer, Failure> {
         );
     }
     // A refusal would stop the nightly backups of a cluster that was restored, and so has a new ID.
-    if let Some(other) = other {
-        let kept = PathBuf::from(OsString::from_iter([path.as_os_str(), format!(".cluster-{other}").as_ref()]));
+    if let Some(suffix) = suffix {
+        let kept = PathBuf::from(OsString::from_iter([path.as_os_str(), suffix.as_ref()]));
         std::fs::rename(path, &kept).map_err(failed)?;
-        headline +=
-            &format!(" The previous file was a backup of another cluster and has been kept as {}.", name(&kept));
+        headline += &format!(
+            " The previous file was a backup of another cluster, or could not be read, and has been kept as {}.",
+            name(&kept)
+        );
     }
     part.persist(path).map_err(|error| failed(error.error))?;
     File::open(directory).and_then(|directory| directory.sync_all()).map_err(failed)?;
@@ -95,10 +97,13 @@ async fn write(
     Ok((head, copied?))
 }
 
-/// The cluster of which the file is a backup, if it is one and has keys.
-fn cluster_with_rows(path: &Path) -> Option<u64> {
-    let (mut reader, head) = Reader::begin(BufReader::new(File::open(path).ok()?)).ok()?;
-    matches!(reader.rows(), Ok(Some(_))).then_some(head.cluster)
+/// The suffix under which an existing file is kept, if it may be a backup with the keys of another cluster.
+fn suffix_for_keeping(path: &Path, cluster: u64) -> Option<String> {
+    let opened = File::open(path).ok().and_then(|file| Reader::begin(BufReader::new(file)).ok());
+    let Some((mut reader, head)) = opened else {
+        return kontiki_cli::file_kinds::is_ranges_backup(path).then(|| ".unreadable".to_owned());
+    };
+    (head.cluster != cluster && !matches!(reader.rows(), Ok(None))).then(|| format!(".cluster-{}", head.cluster))
 }
 
 /// Ends when the user stops the program, so that the temporary file is removed and the stores are told.
