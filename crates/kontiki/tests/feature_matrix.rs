@@ -1,4 +1,4 @@
-//! Checks that `feature-matrix.md` has no empty cell, and that every test that it names exists.
+//! Checks that `feature-matrix.md` has no empty cell, and that every test that it or `guards.md` names exists.
 #![allow(clippy::unwrap_used)]
 
 use std::collections::BTreeSet;
@@ -87,6 +87,19 @@ fn every_cell_names_an_existing_test_or_says_that_there_is_none() {
     let read = |file: &str| std::fs::read_to_string(root().join(file)).ok();
     let mistakes = mistakes(&read(PAGE).unwrap(), read);
     assert!(mistakes.is_empty(), "{PAGE}:\n{}", mistakes.join("\n"));
+}
+
+#[test]
+fn every_guard_names_an_existing_test() {
+    let read = |file: &str| std::fs::read_to_string(root().join(file)).unwrap_or_default();
+    let page = read("crates/kontiki/tests/guards.md");
+    let guards = rows(&page);
+    assert!(!guards.is_empty());
+    for (_, row) in guards {
+        let [_, _, _, file, name] = row[..] else { panic!("{row:?} must have five cells") };
+        let file = file.trim_matches('`');
+        assert!(has_test(file, &read(file), name.trim_matches('`')), "{file} has no test {name}");
+    }
 }
 
 #[test]
