@@ -9,6 +9,7 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use h2::RecvStream;
 use h2::server::SendResponse;
 use http::{Request, Response};
+use kontiki_tls::TrustWatch;
 
 use crate::body::Body;
 use crate::memory::StreamTable;
@@ -26,6 +27,8 @@ pub struct Arrival {
     pub certificate_not_before: Option<i64>,
     /// The host name that the client has asked for in its TLS handshake.
     pub server_name: Option<Box<str>>,
+    /// Tells when the client's certificate is no longer trusted.
+    pub trust: TrustWatch,
     /// When the handshake ended.
     pub at: std::time::Instant,
     /// Accounts for the connection's streams, once the service has named a pool.

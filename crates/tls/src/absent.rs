@@ -1,4 +1,4 @@
-//! What connections between members name of TLS, in a build without it. No value of these types exists, so none of this code runs.
+//! What connections between members name of TLS, in a build without it. No acceptor or connector can exist.
 #![allow(missing_docs, reason = "the types with the feature `rustls` have it")]
 
 use std::convert::Infallible;
@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 
-use crate::{HandshakeError, TlsUsage};
+use crate::{HandshakeError, TlsUsage, TrustWithdrawn};
 
 pub type ClientStream<IO> = IO;
 
@@ -21,6 +21,10 @@ pub struct Accepted<IO> {
 pub struct Acceptor(Infallible);
 
 impl Acceptor {
+    pub fn watch<IO>(&self, _io: &IO) -> TrustWatch {
+        match self.0 {}
+    }
+
     pub fn expiry(&self) -> Option<std::time::SystemTime> {
         match self.0 {}
     }
@@ -42,6 +46,10 @@ impl Acceptor {
 pub struct Connector(Infallible);
 
 impl Connector {
+    pub fn watch<IO>(&self, _io: &IO) -> TrustWatch {
+        match self.0 {}
+    }
+
     pub fn usage(&self) -> TlsUsage {
         match self.0 {}
     }
@@ -87,6 +95,16 @@ impl TlsSocket {
 
     pub async fn writable(&self) -> io::Result<()> {
         match self.0 {}
+    }
+}
+
+#[doc(hidden)]
+#[derive(Clone, Debug, Default)]
+pub struct TrustWatch(());
+
+impl TrustWatch {
+    pub async fn withdrawn(&self) -> TrustWithdrawn {
+        std::future::pending().await
     }
 }
 

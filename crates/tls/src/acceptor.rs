@@ -14,14 +14,16 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
 use crate::in_use::{self, CertificateInUse, WithCertificates};
+use crate::recheck::{Established, TrustWatch};
 use crate::reload::Reloading;
 use crate::rules::{Clients, Rules, Trust, with_reason};
-use crate::x509::Certificate;
+use crate::x509::{Certificate, Purpose};
 use crate::{HandshakeError, Role, TlsError, TlsFiles, ciphers, files, san};
 
 /// Does the TLS handshakes on a port.
 pub struct Acceptor {
-    config: Reloading<Arc<WithCertificates<ServerConfig>>>,
+    config: Arc<Reloading<Arc<WithCertificates<ServerConfig>>>>,
+    established: Arc<Established>,
     /// True if the client's certificate identifies its user.
     identifies: bool,
     /// True if the certificate must also match the client's address.
@@ -100,15 +102,26 @@ impl Acceptor {
         let file = files.cert_file.as_ref().map(|file| file.display().to_string()).unwrap_or_default();
         let shown = format!("of this server, {file} (--{})", role.cert_flag());
         let config = Reloading::new(watched, move || {
-            let config = Arc::new(config(protocols, role, &files)?);
+            let trust = trust(role, &files)?;
+            let config = Arc::new(config(protocols, role, &files, trust.clone())?);
             let certificates = in_use::read(
                 (role.cert_flag(), files.cert_file.as_deref()),
                 (role.key_flag(), files.key_file.as_deref()),
                 (role.ca_flag(), files.trusted_ca_file.as_deref()),
             )?;
-            Ok(Arc::new(WithCertificates { config, certificates }))
+            Ok(Arc::new(WithCertificates { config, certificates, trust }))
         })?;
-        Ok(Acceptor { config, identifies, checks_address, shown, allows_plaintext: false, objection: None })
+        let config = Arc::new(config);
+        let established = Established::new(Arc::clone(&config), Purpose::Client);
+        Ok(Acceptor {
+            config,
+            established,
+            identifies,
+            checks_address,
+            shown,
+            allows_plaintext: false,
+            objection: None,
+        })
     }
 
     /// Also accepts connections without TLS on the same port. The first byte of a connection decides.
@@ -166,6 +179,13 @@ impl Acceptor {
         }
     }
 
+    /// Watches the client's certificate on an accepted connection. This is for Kontiki's own crates, and may change.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn watch<IO>(&self, stream: &TlsStream<IO>) -> TrustWatch {
+        self.established.watch(stream.get_ref().1.peer_certificates())
+    }
+
     /// Checks that a peer's certificate matches the address that it connects from. `hosts` are the host names of the
     /// known peers. Does nothing for clients, or with `skip_client_san_verification`.
     ///
@@ -190,7 +210,18 @@ impl std::fmt::Debug for Acceptor {
     }
 }
 
-fn config(protocols: &[&[u8]], role: Role, files: &TlsFiles) -> Result<ServerConfig, TlsError> {
+fn trust(role: Role, files: &TlsFiles) -> Result<Option<Arc<Trust>>, TlsError> {
+    let Some(ca_file) = &files.trusted_ca_file else { return Ok(None) };
+    let authorities = files::authorities(role.ca_flag(), ca_file)?;
+    Ok(Some(Arc::new(Trust::new(role, authorities, files.crl_file.as_deref())?)))
+}
+
+fn config(
+    protocols: &[&[u8]],
+    role: Role,
+    files: &TlsFiles,
+    trust: Option<Arc<Trust>>,
+) -> Result<ServerConfig, TlsError> {
     let Some(cert_file) = &files.cert_file else {
         let problem = format!(
             "is required for https, together with --{}; alternatively, use --{} to generate a self-signed certificate",
@@ -206,13 +237,9 @@ fn config(protocols: &[&[u8]], role: Role, files: &TlsFiles) -> Result<ServerCon
         .with_protocol_versions(&ciphers::versions(files)?)
         .map_err(|error| TlsError::new("cipher-suites", error.to_string()))?;
     // As in etcd, a file of authorities alone is enough to ask for certificates.
-    let builder = match &files.trusted_ca_file {
+    let builder = match trust {
         None => builder.with_no_client_auth(),
-        Some(ca_file) => {
-            let authorities = files::authorities(role.ca_flag(), ca_file)?;
-            let trust = Trust::new(role, authorities, files.crl_file.as_deref())?;
-            builder.with_client_cert_verifier(Arc::new(Clients::new(trust, Rules::new(role, files)?)))
-        }
+        Some(trust) => builder.with_client_cert_verifier(Arc::new(Clients::new(trust, Rules::new(role, files)?))),
     };
     let identity = files::identity((role.cert_flag(), cert_file), (role.key_flag(), key_file))?;
     let mut config = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(identity)));

@@ -14,9 +14,11 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
 use crate::in_use::{self, CertificateInUse, WithCertificates};
+use crate::recheck::{Established, TrustWatch};
 use crate::reload::Reloading;
 use crate::rules::{Rules, Servers, Trust, with_reason};
 use crate::usage::TlsUsage;
+use crate::x509::Purpose;
 use crate::{CertificateProblem, HandshakeError, HandshakeFailure, Role, TlsError, TlsFiles, ciphers, files};
 
 /// A TLS connection that was opened with a [`Connector`].
@@ -27,7 +29,8 @@ type Protocols = &'static [&'static [u8]];
 
 /// Opens TLS connections.
 pub struct Connector {
-    config: Reloading<Arc<WithCertificates<ClientConfig>>>,
+    config: Arc<Reloading<Arc<WithCertificates<ClientConfig>>>>,
+    established: Arc<Established>,
     server_name: Option<ServerName<'static>>,
     /// The certificate's file, for error messages.
     shown: Option<String>,
@@ -106,16 +109,19 @@ impl Connector {
         let watched: Vec<PathBuf> = watched.into_iter().flatten().cloned().collect();
         let shown = given.cert_file.as_ref().map(|file| format!("{} (--{})", file.display(), role.client_cert_flag()));
         let config = Reloading::new(watched, move || {
-            let config = Arc::new(config(role, &given, &files, protocols)?);
+            let trust = trust(role, &given, &files)?;
+            let config = Arc::new(config(role, &given, &files, protocols, trust.clone())?);
             let cert_flag = if files.client_cert_file.is_some() { role.client_cert_flag() } else { role.cert_flag() };
             let certificates = in_use::read(
                 (cert_flag, given.cert_file.as_deref()),
                 (role.client_key_flag(), given.key_file.as_deref()),
                 (role.ca_flag(), given.ca_file.as_deref().filter(|_| !given.insecure_skip_verify)),
             )?;
-            Ok(Arc::new(WithCertificates { config, certificates }))
+            Ok(Arc::new(WithCertificates { config, certificates, trust }))
         })?;
-        Ok(Connector { config, server_name, shown, usage: TlsUsage::default(), source: None })
+        let config = Arc::new(config);
+        let established = Established::new(Arc::clone(&config), Purpose::Server);
+        Ok(Connector { config, established, server_name, shown, usage: TlsUsage::default(), source: None })
     }
 
     /// Chooses which connections use TLS.
@@ -149,6 +155,13 @@ impl Connector {
     #[must_use]
     pub fn certificates(&self) -> Vec<CertificateInUse> {
         self.config.certificates()
+    }
+
+    /// Watches the server's certificate on an open connection. This is for Kontiki's own crates, and may change.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn watch<IO>(&self, stream: &ClientStream<IO>) -> TrustWatch {
+        self.established.watch(stream.get_ref().1.peer_certificates())
     }
 
     /// Does the handshake on a new connection to `host`, which is a name, or an address without brackets and port.
@@ -198,21 +211,24 @@ impl std::fmt::Debug for Connector {
     }
 }
 
+fn trust(role: Role, given: &ConnectorFiles, files: &TlsFiles) -> Result<Option<Arc<Trust>>, TlsError> {
+    if given.insecure_skip_verify {
+        return Ok(None);
+    }
+    let authorities = match &given.ca_file {
+        Some(path) => files::authorities(role.ca_flag(), path)?,
+        None => files::system_authorities(role.ca_flag())?,
+    };
+    Ok(Some(Arc::new(Trust::new(role, authorities, files.crl_file.as_deref())?)))
+}
+
 fn config(
     role: Role,
     given: &ConnectorFiles,
     files: &TlsFiles,
     protocols: Protocols,
+    trust: Option<Arc<Trust>>,
 ) -> Result<ClientConfig, TlsError> {
-    let trust = if given.insecure_skip_verify {
-        None
-    } else {
-        let authorities = match &given.ca_file {
-            Some(path) => files::authorities(role.ca_flag(), path)?,
-            None => files::system_authorities(role.ca_flag())?,
-        };
-        Some(Trust::new(role, authorities, files.crl_file.as_deref())?)
-    };
     let builder = ClientConfig::builder_with_provider(ciphers::provider(files)?)
         .with_protocol_versions(&ciphers::versions(files)?)
         .map_err(|error| TlsError::new("cipher-suites", error.to_string()))?

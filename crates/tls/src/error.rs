@@ -42,3 +42,9 @@ pub enum HandshakeError {
     #[error(transparent)]
     Settings(#[from] TlsError),
 }
+
+/// Why an established connection must be closed. This is for Kontiki's own crates, and may change.
+#[doc(hidden)]
+#[derive(Debug, thiserror::Error)]
+#[error("the reloaded TLS files no longer permit this connection: {0}")]
+pub struct TrustWithdrawn(pub(crate) String);

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use rustls_pki_types::CertificateDer;
 
 use crate::reload::Reloading;
+use crate::rules::Trust;
 use crate::x509::Certificate;
 use crate::{TlsError, Validity, files};
 
@@ -84,6 +85,8 @@ fn last_to_expire<'l, 'a>(candidates: impl Iterator<Item = &'l Loaded<'a>>) -> O
 pub(crate) struct WithCertificates<Config> {
     pub config: Arc<Config>,
     pub certificates: Vec<CertificateInUse>,
+    /// `None` if the other side's certificate is not verified.
+    pub trust: Option<Arc<Trust>>,
 }
 
 impl<Config> Reloading<Arc<WithCertificates<Config>>> {

@@ -4,8 +4,8 @@
 //! [`Connector`] opens connections: from a member to its peers, and from the command line to members. Both read their
 //! files again when these change, so a certificate can be renewed without a restart. If a new file cannot be used, this
 //! is reported, and the old ones stay in use. Sessions are never resumed: the certificate of each new connection is
-//! checked completely, with the current revocation list. An open connection stays open, even if its certificate is
-//! revoked or expires.
+//! checked completely, with the current revocation list. This crate does not close established connections. Kontiki's
+//! servers and its peer transport close those whose certificate is revoked, or whose CA is removed.
 //!
 //! Without the default feature `rustls`, which needs a C compiler, there are only connections without TLS.
 
@@ -37,6 +37,8 @@ mod linger;
 mod pem;
 mod plain;
 #[cfg(feature = "rustls")]
+mod recheck;
+#[cfg(feature = "rustls")]
 mod reload;
 #[cfg(feature = "rustls")]
 mod role;
@@ -59,12 +61,12 @@ mod x509;
 use std::path::PathBuf;
 
 #[cfg(not(feature = "rustls"))]
-pub use absent::{Accepted, Acceptor, ClientStream, Connector, TlsSocket, explain};
+pub use absent::{Accepted, Acceptor, ClientStream, Connector, TlsSocket, TrustWatch, explain};
 #[cfg(feature = "rustls")]
 pub use acceptor::{Accepted, Acceptor};
 #[cfg(feature = "rustls")]
 pub use connector::{ClientStream, Connector, ConnectorFiles};
-pub use error::{HandshakeError, TlsError};
+pub use error::{HandshakeError, TlsError, TrustWithdrawn};
 #[cfg(feature = "rustls")]
 pub use explained::Explained;
 #[cfg(feature = "rustls")]
@@ -78,6 +80,9 @@ pub use keys::TokenKey;
 #[cfg(feature = "rustls")]
 pub use linger::linger;
 pub use plain::PlainSocket;
+#[cfg(feature = "rustls")]
+#[doc(hidden)]
+pub use recheck::TrustWatch;
 #[cfg(feature = "rustls")]
 pub use role::Role;
 #[cfg(feature = "rustls")]

@@ -4,6 +4,7 @@
 use std::cell::RefCell;
 use std::fmt;
 use std::path::Path;
+use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::SubjectPublicKeyInfoDer;
@@ -90,17 +91,28 @@ impl Trust {
         Ok(Trust { authorities, revoked })
     }
 
+    /// Checks the chain of an established connection. Validity periods are ignored: the certificate may have expired
+    /// since the handshake, and its CA may have been renewed since then.
+    pub(crate) fn recheck(&self, chain: &[CertificateDer<'_>], purpose: Purpose) -> Result<(), Refusal> {
+        let Some((first, others)) = chain.split_first() else { return Ok(()) };
+        let certificate = Certificate::read(first).map_err(Refusal::unreadable)?;
+        self.check(&certificate, others, purpose, None)
+    }
+
     fn check(
         &self,
         certificate: &Certificate<'_>,
         others: &[CertificateDer<'_>],
         purpose: Purpose,
-        now: UnixTime,
+        now: Option<UnixTime>,
     ) -> Result<(), Refusal> {
         // Certificates that cannot be read are ignored. If one of them is needed, the chain is incomplete.
         let others: Vec<_> = others.iter().filter_map(|other| Certificate::read(other).ok()).collect();
-        let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
-        let chain = self.authorities.verify(certificate.clone(), &others, purpose, now)?;
+        let seconds = |now: UnixTime| i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
+        let chain = match now {
+            Some(now) => self.authorities.verify(certificate.clone(), &others, purpose, seconds(now))?,
+            None => self.authorities.verify_at(certificate.clone(), &others, purpose, None)?,
+        };
         match &self.revoked {
             Some(revoked) => revoked.check(&chain).and_then(|()| revoked.check(&others)),
             None => Ok(()),
@@ -110,14 +122,14 @@ impl Trust {
 
 /// Verifies the certificates of clients.
 pub(crate) struct Clients {
-    trust: Trust,
+    trust: Arc<Trust>,
     rules: Rules,
     /// The names of the authorities, which help a client to choose its certificate.
     hints: Vec<DistinguishedName>,
 }
 
 impl Clients {
-    pub(crate) fn new(trust: Trust, rules: Rules) -> Clients {
+    pub(crate) fn new(trust: Arc<Trust>, rules: Rules) -> Clients {
         let hint = |subject| Der::new(subject).expect(Tag::Sequence).map(DistinguishedName::in_sequence);
         let hints = trust.authorities.subjects().filter_map(hint).collect();
         Clients { trust, rules, hints }
@@ -202,7 +214,7 @@ impl ClientCertVerifier for Clients {
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         let certificate = read(end_entity)?;
-        let trusted = self.trust.check(&certificate, intermediates, Purpose::Client, now);
+        let trusted = self.trust.check(&certificate, intermediates, Purpose::Client, Some(now));
         trusted.and_then(|()| self.rules.check(&certificate)).map_err(refuse)?;
         Ok(ClientCertVerified::assertion())
     }
@@ -214,7 +226,7 @@ impl ClientCertVerifier for Clients {
 #[derive(Debug)]
 pub(crate) struct Servers {
     /// None accepts any certificate, which is necessary for self-signed ones.
-    pub(crate) trust: Option<Trust>,
+    pub(crate) trust: Option<Arc<Trust>>,
     pub(crate) rules: Rules,
 }
 
@@ -229,7 +241,7 @@ impl ServerCertVerifier for Servers {
     ) -> Result<ServerCertVerified, Error> {
         let certificate = read(end_entity)?;
         if let Some(trust) = &self.trust {
-            trust.check(&certificate, intermediates, Purpose::Server, now).map_err(refuse)?;
+            trust.check(&certificate, intermediates, Purpose::Server, Some(now)).map_err(refuse)?;
             let host = server_name.to_str();
             if !certificate.extensions.names.as_ref().is_some_and(|names| names.include(&host)) {
                 return Err(refuse(Refusal::name(&certificate, &host)));

@@ -226,7 +226,8 @@ async fn secure(shared: &TransportState, acceptor: &Acceptor, stream: PlainSocke
         );
         opening = Err(HandshakeError::Refused { reason, removed: false });
     }
-    Ok((Stream::Tls(Box::new(TlsSocket::from(stream))), opening))
+    let trust = acceptor.watch(&stream);
+    Ok((Stream::Tls(Box::new(TlsSocket::from(stream)), trust), opening))
 }
 
 async fn opening_in_time(
@@ -261,7 +262,8 @@ enum Ended {
     Lost,
     /// A newer connection replaced it.
     Replaced,
-    /// The peer sent invalid bytes, or an answer could not be sent. This member closes the connection.
+    /// The peer sent invalid bytes or is no longer trusted, or an answer could not be sent. This member closes the
+    /// connection.
     Failed(String),
 }
 
@@ -274,8 +276,13 @@ impl From<FrameError> for Ended {
 impl Receiver {
     async fn run(self, mut stream: Stream) {
         let answer = Answer { identity: self.shared.identity, refusal: None, removed: false };
+        let trust = stream.trust();
         let ended = match stream.write_all(&answer.encode()).await {
-            Ok(()) => self.read(&mut stream).await.unwrap_or_else(|ended| ended),
+            Ok(()) => tokio::select! {
+                biased; // trust first: a peer that keeps sending must not postpone the end
+                reason = trust.withdrawn() => Ended::Failed(reason.to_string()),
+                ended = self.read(&mut stream) => ended.unwrap_or_else(|ended| ended),
+            },
             Err(_) => Ended::Lost,
         };
         drop(stream);

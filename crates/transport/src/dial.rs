@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use kontiki_tls::TlsSocket;
+use kontiki_tls::{TlsSocket, TrustWithdrawn};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -56,6 +56,8 @@ enum Ended {
     Silent,
     #[error("the peer was restarted or removed")]
     GivenUp,
+    #[error(transparent)]
+    Untrusted(TrustWithdrawn),
     #[error(transparent)]
     Frame(#[from] FrameError),
     #[error("received an unexpected frame on an outbound connection")]
@@ -176,7 +178,8 @@ async fn dial_address(
         }
         Dialed::Tls(mut stream) => {
             let boot = handshake::open(&mut stream, hello, &own_addresses).await?;
-            Ok((Stream::Tls(Box::new(TlsSocket::from(*stream))), boot))
+            let trust = shared.connector.as_ref().map(|connector| connector.watch(&*stream)).unwrap_or_default();
+            Ok((Stream::Tls(Box::new(TlsSocket::from(*stream)), trust), boot))
         }
     }
 }
@@ -190,9 +193,11 @@ async fn run(
     given_up: oneshot::Receiver<()>,
 ) -> Ended {
     let link = peer.link(class);
+    let trust = stream.trust();
     tokio::select! {
         biased; // answers first: one that has already arrived must not be ignored because a timer ran out as well
         ended = read_answers(shared, peer, link, stream) => ended.unwrap_or_else(|ended| ended),
+        reason = trust.withdrawn() => Ended::Untrusted(reason),
         _ = given_up => Ended::GivenUp,
         ended = write_pending(peer, link, stream) => ended.unwrap_or_else(|error| error.into()),
         () = ping(shared, link) => Ended::Silent,

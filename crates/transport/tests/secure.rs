@@ -90,6 +90,21 @@ async fn cve_2026_59818_a_revoked_member_is_not_heard() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn revoking_a_connected_member_closes_both_directions() {
+    let authority = Authority::new();
+    authority.issue("m1", 1, &["127.0.0.1"]);
+    authority.issue("m2", 2, &["127.0.0.1"]);
+    authority.revoke(9);
+    let files = TlsFiles { crl_file: Some(authority.path("crl.pem")), ..authority.files("m1") };
+    let (one, two) = pair(files, authority.files("m2"));
+    are_connected(&one, &two).await;
+
+    authority.revoke(2);
+    until("the dialed connection is closed", || !one.statistics(2).connected).await;
+    until("the accepted connection is closed", || !one.statistics(2).accepted).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_allowed_names_are_heard() {
     let authority = Authority::new();
     authority.issue("m1", 1, &["127.0.0.1"]);

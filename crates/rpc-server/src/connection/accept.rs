@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_tls::{Acceptor, HandshakeError, PlainSocket};
+use kontiki_tls::{Acceptor, HandshakeError, PlainSocket, TrustWatch};
 use tokio::io::AsyncWriteExt;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
@@ -134,6 +134,7 @@ async fn serve(entered: Entered, port: &Port) {
     tokio::select! {
         biased;
         () = serving => {}
+        reason = arrival.trust.withdrawn() => tracing::warn!(%reason, "closed a client connection"),
         () = arrival.streams.eviction.requested() => {
             tracing::info!("closed a connection whose unread responses hold up its tenant's other clients");
         }
@@ -148,7 +149,7 @@ async fn enter(raw: PlainSocket, client: Option<SocketAddr>, port: &Port) -> Opt
         Some(_) => first_byte(&raw, limits.tls_handshake.min(limits.first_words)).await,
         None => None,
     };
-    let (mut socket, [common_name, certificate_name], certificate_not_before) = match &port.tls {
+    let (mut socket, certificate) = match &port.tls {
         Some(acceptor) if !acceptor.allows_plaintext() || first == Some(TLS_HANDSHAKE) => {
             // Both versions of HTTP begin with a capital letter.
             if first.is_some_and(|byte| byte.is_ascii_uppercase()) {
@@ -157,13 +158,14 @@ async fn enter(raw: PlainSocket, client: Option<SocketAddr>, port: &Port) -> Opt
             }
             handshake(raw, client, acceptor, deadline, port).await?
         }
-        Some(_) | None => (Socket::from(raw), [None, None], None),
+        Some(_) | None => (Socket::from(raw), ClientCertificate::default()),
     };
     let arrival = Arrival {
         secure: socket.is_tls() || socket.is_path(),
-        common_name,
-        certificate_name,
-        certificate_not_before,
+        common_name: certificate.user,
+        certificate_name: certificate.name,
+        certificate_not_before: certificate.not_before,
+        trust: certificate.trust,
         server_name: socket.server_name(),
         at: std::time::Instant::now(),
         streams: Arc::default(),
@@ -185,21 +187,33 @@ async fn ask_for_tls(mut raw: PlainSocket, port: &Port) -> std::io::Result<()> {
     Ok(())
 }
 
-/// Returns the connection, and the common name and the start of validity of the client's certificate.
+/// What an [`Arrival`] records of the client's certificate.
+#[derive(Default)]
+struct ClientCertificate {
+    user: Option<Arc<str>>,
+    name: Option<Arc<str>>,
+    not_before: Option<i64>,
+    trust: TrustWatch,
+}
+
 async fn handshake(
     raw: PlainSocket,
     client: Option<SocketAddr>,
     acceptor: &Acceptor,
     deadline: Instant,
     port: &Port,
-) -> Option<(Socket, [Option<Arc<str>>; 2], Option<i64>)> {
+) -> Option<(Socket, ClientCertificate)> {
     let limits = &port.settings.limits;
     let accepted = timeout_at(deadline, acceptor.accept(raw, limits.tls_handshake)).await;
     match accepted.unwrap_or(Err(HandshakeError::Timeout(limits.first_words))) {
         Ok(accepted) => {
-            let names = [accepted.common_name.clone(), accepted.certificate_name()].map(|name| name.map(Arc::from));
-            let not_before = accepted.certificate_not_before();
-            Some((Socket::from(accepted.stream), names, not_before))
+            let certificate = ClientCertificate {
+                user: accepted.common_name.as_deref().map(Arc::from),
+                name: accepted.certificate_name().map(Arc::from),
+                not_before: accepted.certificate_not_before(),
+                trust: acceptor.watch(&accepted.stream),
+            };
+            Some((Socket::from(accepted.stream), certificate))
         }
         Err(error) => {
             count(match error {

@@ -20,7 +20,11 @@ const HEAD_BYTES_MAX: usize = 64 * 1024;
 
 /// Serves the connection until it ends. When the server stops, the current request is still answered.
 pub(crate) async fn serve(io: Box<Socket>, port: &Port, arrival: &Arrival) {
-    let service = service_fn(|request: Request<Incoming>| {
+    let service = service_fn(|mut request: Request<Incoming>| {
+        // An upgraded connection leaves this task, so its new owner has to close it.
+        if request.headers().contains_key(http::header::UPGRADE) {
+            request.extensions_mut().insert(arrival.trust.clone());
+        }
         port.service.respond(arrival, request.map(Body::Http1)).map(Ok::<_, Infallible>)
     });
     let head = port.settings.limits.head;

@@ -12,6 +12,7 @@ use http::{HeaderMap, HeaderValue, Method as Verb, Request, Response, StatusCode
 use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
 use kontiki_rpc_server::Body;
+use kontiki_tls::TrustWatch;
 use tokio::sync::mpsc;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Error as SocketError;
@@ -64,6 +65,7 @@ pub(crate) fn serve(server: &Arc<Server>, info: &'static MethodInfo, mut request
         return text(StatusCode::SERVICE_UNAVAILABLE, "too many WebSockets are open\n");
     };
     let upgrading = hyper::upgrade::on(&mut request);
+    let trust = request.extensions_mut().remove::<TrustWatch>().unwrap_or_default();
     let (mut head, _) = request.into_parts();
     let token = token(&head.headers);
     let carries_token = token.is_some();
@@ -74,7 +76,13 @@ pub(crate) fn serve(server: &Arc<Server>, info: &'static MethodInfo, mut request
     head.headers.remove(header::UPGRADE); // the rest is an ordinary call
     let (messages, received) = mpsc::channel(WAITING_MESSAGES);
     let call = Request::from_parts(head, Body::Pieces(received));
-    server.spawn(run(Arc::clone(server), info, call, upgrading, messages, permit));
+    let running = Box::pin(run(Arc::clone(server), info, call, upgrading, messages, permit));
+    server.spawn(async move {
+        tokio::select! {
+            () = running => {}
+            reason = trust.withdrawn() => tracing::warn!(%reason, "closed a WebSocket"),
+        }
+    });
     switching_protocols(&key, carries_token)
 }
 

@@ -312,6 +312,45 @@ async fn files_are_read_again_when_they_change() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn revoking_a_certificate_closes_its_streams_and_no_others() {
+    let secure = start(|files| files).await;
+    secure.authority.issue("bob", 5, &[]);
+    let open_websocket = async |name: &str| {
+        let connector = TlsConnector::from(Arc::new(secure.client(Some((&secure.authority, name)), b"http/1.1")));
+        let socket = TcpStream::connect(secure.clients).await.unwrap();
+        let mut socket = connector.connect("localhost".try_into().unwrap(), socket).await.unwrap();
+        let request = "GET /v3/watch HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\
+                       Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n";
+        socket.write_all(request.as_bytes()).await.unwrap();
+        let mut status = [0; 12];
+        socket.read_exact(&mut status).await.unwrap();
+        assert_eq!(&status, b"HTTP/1.1 101");
+        socket
+    };
+    let open_watch = async |name: &str| {
+        let create = rpc::WatchCreateRequest { key: "k".into(), ..Default::default() };
+        let request_union = Some(rpc::watch_request::RequestUnion::CreateRequest(create));
+        let requests = futures_util::stream::iter([rpc::WatchRequest { request_union }]);
+        let requests = futures_util::StreamExt::chain(requests, futures_util::stream::pending());
+        let mut events = WatchClient::new(secure.channel(name).await).watch(requests).await.unwrap().into_inner();
+        assert!(events.message().await.unwrap().unwrap().created);
+        events
+    };
+    let mut websocket = open_websocket("alice").await;
+    let mut of_alice = open_watch("alice").await;
+    let mut of_bob = open_watch("bob").await;
+
+    secure.authority.revoke(2);
+    assert!(soon(of_alice.message()).await.is_err());
+    // The connection ends with or without TLS's closing message.
+    drop(soon(websocket.read_to_end(&mut Vec::new())).await);
+    KvClient::new(secure.channel("bob").await).put(put("k", "v")).await.unwrap();
+    assert_eq!(soon(of_bob.message()).await.unwrap().unwrap().events.len(), 1);
+    drop(of_bob);
+    secure.member.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_certificate_of_the_members_own_making_is_kept() {
     let dir = tempfile::tempdir().unwrap();
     let place = dir.path().join("fixtures/client");

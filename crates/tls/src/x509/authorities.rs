@@ -93,6 +93,17 @@ impl Authorities {
         purpose: Purpose,
         now: i64,
     ) -> Result<Vec<Certificate<'a>>, Refusal> {
+        self.verify_at(certificate, others, purpose, Some(now))
+    }
+
+    /// The same. Without a time, validity periods are ignored.
+    pub(crate) fn verify_at<'a>(
+        &'a self,
+        certificate: Certificate<'a>,
+        others: &'a [Certificate<'a>],
+        purpose: Purpose,
+        now: Option<i64>,
+    ) -> Result<Vec<Certificate<'a>>, Refusal> {
         is_valid(&certificate, now)?;
         let mut search = Search { authorities: self, others, purpose, now, attempts: ATTEMPTS, reason: None };
         let itself = self.trusted.iter().any(|trusted| &*trusted.certificate == certificate.whole);
@@ -133,7 +144,7 @@ struct Search<'a> {
     authorities: &'a Authorities,
     others: &'a [Certificate<'a>],
     purpose: Purpose,
-    now: i64,
+    now: Option<i64>,
     attempts: u32,
     /// The error on the chain that got furthest, and how far it got.
     reason: Option<(u8, Refusal)>,
@@ -282,10 +293,11 @@ fn is_same(one: &Certificate<'_>, other: &Certificate<'_>) -> bool {
 }
 
 /// Checks that every certificate of a chain must pass.
-fn is_valid(certificate: &Certificate<'_>, now: i64) -> Result<(), Refusal> {
+fn is_valid(certificate: &Certificate<'_>, now: Option<i64>) -> Result<(), Refusal> {
     if let Some(unknown) = &certificate.extensions.unknown {
         return Err(Refusal::extension(certificate, unknown));
     }
+    let Some(now) = now else { return Ok(()) };
     if (certificate.not_before..=certificate.not_after).contains(&now) {
         Ok(())
     } else {
