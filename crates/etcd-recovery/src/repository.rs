@@ -185,10 +185,15 @@ impl Repository {
         Ok(Backup { bytes, is_measured: true, ..*backup })
     }
 
-    /// The newest of some backups that is not known to be truncated. One that cannot be read now, as in an archive tier, counts.
+    /// The newest of some backups that is known not to be truncated. One whose length cannot be read is skipped. That is
+    /// not an error, because an archived backup must not prevent the next one.
     pub fn newest_whole(&self, backups: &Backups, counts: impl Fn(&BackupName) -> bool) -> Option<Backup> {
         let candidates = backups.good.iter().rev().filter(|backup| counts(&backup.name));
-        candidates.map(|backup| self.measure(backup).unwrap_or(*backup)).find(|backup| !backup.is_cut())
+        let measure = |backup: &Backup| {
+            let measured = self.measure(backup);
+            measured.inspect_err(|error| tracing::debug!(%error, "skipping a backup that cannot be read")).ok()
+        };
+        candidates.filter_map(measure).find(|backup| !backup.is_cut())
     }
 
     /// Lists the backups. This reads no file.
@@ -235,10 +240,28 @@ impl Repository {
 mod tests {
     #![allow(clippy::unwrap_used)]
 
-    use kontiki_backups::destination::{Encrypted, Memory};
+    use kontiki_backups::destination::{Encrypted, Key, Memory};
 
     use super::*;
     use crate::names::Branch;
+
+    #[test]
+    fn a_backup_that_cannot_be_read_is_not_the_newest_whole_one() {
+        let storage = Arc::new(Memory::default());
+        let destination: Arc<dyn Destination> = Arc::new(Encrypted::with_key(storage, &Key::generate()));
+        let repository = Repository::new(&destination, RepositoryName { cluster: 1, branch: None });
+        let older = BackupName { number: 1, time: 1000, revision: 1, member: 1, timeline: None };
+        let newer = BackupName { number: 2, time: 2000, ..older };
+        for name in [older, newer] {
+            destination.write(&repository.backup_path(&name, SNAPSHOT), &[0; 1024 + 32]).unwrap();
+            destination.write(&repository.backup_path(&name, RECEIPT), b"").unwrap();
+        }
+        let backups = repository.backups().unwrap();
+
+        destination.remove(&repository.backup_path(&newer, SNAPSHOT)).unwrap();
+        assert_eq!(repository.newest_whole(&backups, |_| true).unwrap().name.number, 1);
+        assert_eq!(repository.newest_whole(&backups, |name| name.number == 2), None);
+    }
 
     #[test]
     fn a_list_of_inherited_backups_that_cannot_be_decrypted_blocks_nothing() {
