@@ -33,6 +33,7 @@ impl BackupService {
     pub fn start(host: Host, settings: &BackupSettings, store: &Store) -> Result<BackupService, Interrupted> {
         let schedule = &settings.schedule;
         store.backups().interval_ms.store(time::milliseconds(schedule.interval), Relaxed);
+        store.backups().is_encrypted.store(!schedule.destination.recipients().is_empty(), Relaxed);
         let (alive, ended) = mpsc::channel(1);
         let comparison = Arc::new(Comparison::default());
         let tenants_check = Some(tenants_check(Arc::clone(&comparison)));

@@ -1,6 +1,6 @@
 //! Figures about the backups of a member. The program that makes the backups sets them, and the metrics show them.
 
-use std::sync::atomic::{AtomicU32, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
 
 /// The state of a member's backups. All figures are zero if it makes none.
 #[derive(Debug, Default)]
@@ -16,4 +16,6 @@ pub struct BackupFigures {
     pub pending_since_ms: AtomicU64,
     /// Which of its lineage's directories has the member's backups, counted from 1. Copies of a cluster have one each.
     pub branch: AtomicU32,
+    /// True if the member has a key with which it encrypts its backups.
+    pub is_encrypted: AtomicBool,
 }

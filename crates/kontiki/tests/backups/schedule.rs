@@ -296,3 +296,23 @@ async fn a_member_without_the_key_is_reported_and_adds_nothing_to_encrypted_back
         assert!(!std::fs::read(&file).unwrap_or_default().windows(12).any(|part| part == b"plain-secret"), "{file:?}");
     }
 }
+
+#[tokio::test]
+async fn the_doctor_reports_a_member_that_lacks_the_key_for_its_own_directory() {
+    let key = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&key, crate::support::AGE_KEY).unwrap();
+    let folders = [Folder::new(), Folder::new()];
+    let mut cluster = Cluster::prepare(2, &["--backup-by=all"]);
+    cluster.add_flag(0, folders[0].flag());
+    cluster.add_flag(0, format!("--backup-age-key-file={}", key.path().display()));
+    cluster.add_flag(1, folders[1].flag());
+    cluster.start_all().await;
+
+    let endpoints = format!("--endpoints={}", cluster.endpoints().join(","));
+    let reported = async || {
+        let (_, report, _) = run(cluster.directory(), &["doctor", "-w", "json", &endpoints]);
+        report.contains("m1 has no backup encryption key").then_some(report)
+    };
+    let report = until("the doctor names the member", reported).await;
+    assert!(!report.contains("m0 has no backup encryption key"), "{report}");
+}

@@ -170,6 +170,7 @@ fn backups(text: &mut Text, figures: &BackupFigures) {
     let time = |milliseconds: &AtomicU64| Duration::from_millis(milliseconds.load(Relaxed));
     text.value("kontiki_backup_interval_seconds", time(&figures.interval_ms).as_secs_f64());
     text.value("kontiki_backup_last_success_timestamp_seconds", time(&figures.last_success_ms).as_secs_f64());
+    text.value("kontiki_backup_encryption_enabled", u64::from(figures.is_encrypted.load(Relaxed)));
     text.value("kontiki_backup_failures_total", figures.failures.load(Relaxed));
     let since = Some(time(&figures.pending_since_ms)).filter(|since| !since.is_zero());
     let pending = since.and_then(|since| (UNIX_EPOCH + since).elapsed().ok()).unwrap_or_default();

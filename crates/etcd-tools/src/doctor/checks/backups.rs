@@ -29,6 +29,7 @@ pub fn check(case: &Case<'_>, found: &mut Found) {
              some other way",
         );
     }
+    check_encryption(case, found);
     let finding = |id, what: String| Finding::new(id, what, ADVICE).run([case.command("backup now", "--to=backups")]);
     let (newest, failures) =
         (highest("kontiki_backup_last_success_timestamp_seconds"), highest("kontiki_backup_failures_total"));
@@ -61,5 +62,30 @@ pub fn check(case: &Case<'_>, found: &mut Found) {
             "backup-behind",
             format!("changes from the last {} have not been written to the change log", span(pending)),
         ));
+    }
+}
+
+/// With `--backup-by all`, a member may see only its own files, so it cannot notice that the others have a key.
+fn check_encryption(case: &Case<'_>, found: &mut Found) {
+    const ENCRYPTS: &str = "kontiki_backup_encryption_enabled";
+    let visits = &case.cluster.visits;
+    if !visits.iter().any(|visit| visit.value(ENCRYPTS).is_some_and(|value| value > 0.0)) {
+        return;
+    }
+    for visit in visits {
+        if !visit.value("kontiki_backup_interval_seconds").is_some_and(|interval| interval > 0.0) {
+            continue;
+        }
+        let name = case.name(visit);
+        match visit.value(ENCRYPTS) {
+            Some(value) if value > 0.0 => {}
+            Some(_) => found.add(Finding::new(
+                "backup-failing",
+                format!("{name} has no backup encryption key, although other members encrypt their backups"),
+                "set --backup-age-key-file on that member and restart it. Then delete any unencrypted backups that it \
+                 has written",
+            )),
+            None => found.gap(format!("backup encryption on {name}"), "its release does not report this setting"),
+        }
     }
 }

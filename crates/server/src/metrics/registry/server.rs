@@ -265,6 +265,12 @@ pub(super) static OURS: &[MetricFamily] = &[
          none.",
     ),
     same(
+        "kontiki_backup_encryption_enabled",
+        Gauge,
+        &[],
+        "1 if this member encrypts its scheduled backups, and 0 otherwise.",
+    ),
+    same(
         "kontiki_backup_failures_total",
         Counter,
         &[],
