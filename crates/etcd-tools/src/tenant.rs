@@ -234,7 +234,7 @@ fn carry_out(TenantArgs { mut settings, command }: TenantArgs) -> Result<(), Fai
             let change = change.change();
             let tenant = ask(Method::PUT, format!("/{name}"), json!(change))?;
             if change.bind.is_some() {
-                show::warn_of_lenient_members(&tenant);
+                show::warn_of_bindings(&tenant, true);
             }
             tenant
         }

@@ -212,6 +212,11 @@ pub fn warn_of_quota(tenant: &Value) {
 
 /// After a request that has added bindings, names the members that do not enforce them.
 pub fn warn_of_lenient_members(tenant: &Value) {
+    warn_of_bindings(tenant, false);
+}
+
+/// The same. For a new tenant, [`warnings`] names the members that did not answer.
+pub fn warn_of_bindings(tenant: &Value, is_new: bool) {
     let lenient = joined(&tenant["members_without_strict_identity"]);
     if !lenient.is_empty() {
         eprintln!(
@@ -220,6 +225,20 @@ pub fn warn_of_lenient_members(tenant: &Value) {
              --admin-cert-cn"
         );
     }
+    if let Some(warning) = unknown_mode_warning(tenant).filter(|_| !is_new) {
+        eprintln!("{warning}");
+    }
+}
+
+/// A member that did not answer may run without strict identity mode.
+fn unknown_mode_warning(tenant: &Value) -> Option<String> {
+    let unknown = joined(&tenant["members_with_unknown_identity_mode"]);
+    (!unknown.is_empty()).then(|| {
+        format!(
+            "WARNING: cannot check strict identity mode on {unknown}, which did not respond. Without that mode, a \
+             member does not isolate tenants. Make sure that every member starts with --admin-cert-cn"
+        )
+    })
 }
 
 /// What an operator should know about a new tenant.
@@ -250,6 +269,7 @@ pub fn warnings(tenant: &Value) -> Vec<String> {
              every member"
         ));
     }
+    warnings.extend(unknown_mode_warning(tenant));
     if tenant["name_reused"] == true && tenant["certificates_since_ms"] == 0 {
         let name = text(&tenant["name"]);
         warnings.push(format!(

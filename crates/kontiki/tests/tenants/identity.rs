@@ -198,6 +198,22 @@ async fn without_strict_mode_the_tools_warn_and_names_cannot_be_bound() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_tools_warn_of_a_member_whose_identity_mode_is_unknown() {
+    let mut secured = Secured::start(3, &[STRICT]);
+    secured.site.told("tenant create shop");
+    secured.site.cluster.kill(2);
+    secured.site.flags[0] = format!("--endpoints={}", secured.url(0));
+    secured.site.insists("ctl put owner default");
+    secured.site.insists("ctl --tenant shop put owner shop");
+
+    for command in ["tenant create blog".to_owned(), format!("tenant set shop --bind {UID}")] {
+        let warned = warnings(&secured, &command);
+        let line = warned.lines().find(|line| line.contains("cannot check strict identity mode"));
+        assert!(line.is_some_and(|line| line.contains("m2") && !line.contains("m0")), "{warned}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_bound_certificate_counts_toward_its_tenants_connections() {
     let secured = Secured::start(1, &[STRICT, "--tenant-max-connections=2"]);
     secured.issue("plane", UID);

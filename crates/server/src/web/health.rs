@@ -181,23 +181,36 @@ async fn gather(server: &Server) -> Facts {
     }
 }
 
-/// The names of the members that are known to run without strict identity mode.
-pub(super) async fn lenient_members(server: &Server) -> Vec<String> {
+/// The names of the members that may not enforce certificate bindings.
+#[derive(Default)]
+pub(super) struct IdentityModes {
+    /// These run without strict identity mode.
+    pub lenient: Vec<String>,
+    /// These did not answer.
+    pub unknown: Vec<String>,
+}
+
+pub(super) async fn identity_modes(server: &Server) -> IdentityModes {
     let own = server.current_header().member_id;
     let unconnected = unconnected(server);
-    let mut names = Vec::new();
+    let mut modes = IdentityModes::default();
     for member in server.store.members().into_iter().map(convert::member) {
-        let is_lenient = if member.id == own {
-            server.settings.administrators.is_empty()
+        let is_strict = if member.id == own {
+            Some(!server.settings.administrators.is_empty())
+        } else if unconnected.contains(&member.id) {
+            None
         } else {
-            !unconnected.contains(&member.id)
-                && told_by(server, &member).await.is_ok_and(|told| told.status.is_some() && !told.is_strict)
+            told_by(server, &member).await.ok().filter(|told| told.status.is_some()).map(|told| told.is_strict)
         };
-        if is_lenient {
-            names.push(member.name);
+        // A member that has never started has no name.
+        let name = if member.name.is_empty() { format!("{:x}", member.id) } else { member.name };
+        match is_strict {
+            Some(true) => {}
+            Some(false) => modes.lenient.push(name),
+            None => modes.unknown.push(name),
         }
     }
-    names
+    modes
 }
 
 async fn told_by(server: &Server, member: &Member) -> Result<Told, Trouble> {

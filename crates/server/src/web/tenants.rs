@@ -186,7 +186,9 @@ async fn answer(server: &Arc<Server>, request: Request<Body>) -> Result<Value, S
         shown["name_reused"] = is_reused.into();
     }
     if creates || binds {
-        shown["members_without_strict_identity"] = health::lenient_members(server).await.into();
+        let modes = health::identity_modes(server).await;
+        shown["members_without_strict_identity"] = modes.lenient.into();
+        shown["members_with_unknown_identity_mode"] = modes.unknown.into();
     }
     if head.method == Method::GET {
         tenant_activity::add(server, &host, &mut shown);
