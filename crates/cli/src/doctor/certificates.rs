@@ -39,8 +39,10 @@ pub struct Certificates {
 pub enum Origin {
     /// A file, and the flag that names it.
     File(&'static str, PathBuf),
-    /// The address of a server.
+    /// The address of a server that this machine may be unable to reach, such as a peer port.
     Port(String),
+    /// The address of a server that has answered this command.
+    Endpoint(String),
 }
 
 /// Reads the files that a command uses, and those that a `setting` of a server names, each once.
@@ -86,7 +88,7 @@ pub fn check<'c>(all: impl Iterator<Item = &'c Certificates>, now: f64, process:
                 format!("in {} (--{flag})", path.display()),
                 Some(format!("openssl x509 -noout -subject -issuer -dates -in {}", shell_path(path))),
             ),
-            Origin::Port(url) => (format!("at {url}"), None),
+            Origin::Port(url) | Origin::Endpoint(url) => (format!("at {url}"), None),
         };
         match (read, origin) {
             (Ok(all), _) => {
@@ -100,7 +102,17 @@ pub fn check<'c>(all: impl Iterator<Item = &'c Certificates>, now: f64, process:
                 format!("the certificate {place} cannot be used: {why}"),
                 format!("fix the path or the file. A {} cannot start with this certificate", process.noun),
             )),
-            (Err(why), _) => found.gap(format!("the certificate {place}"), why),
+            // Failing here would fail every run from outside the cluster's network.
+            (Err(why), Origin::Port(_)) => found.gap(format!("the certificate {place}"), why),
+            (Err(why), Origin::File(..) | Origin::Endpoint(_)) => {
+                found.gap(format!("the certificate {place}"), why);
+                found.add(Finding::new(
+                    "cannot-check",
+                    format!("cannot check the certificate {place}: {why}"),
+                    "run the doctor again, as a user who can read the certificate. To accept an incomplete examination, \
+                     add --ignore cannot-check",
+                ));
+            }
         }
     }
 }
@@ -130,5 +142,29 @@ fn judge(certificate: &Validity, place: &str, now: f64, renew: &str) -> Option<F
     } else {
         (left < NOTICE)
             .then(|| Finding::new("certificate-expiring", format!("{subject} expires in {}", span(left)), renew))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unread_certificate_is_a_finding_unless_its_port_may_be_unreachable() {
+        let process = Process { noun: "member", faster_disk: "", more_room: "", renew: "" };
+        let cases = [
+            (Origin::File("cert-file", "member.crt".into()), vec!["cannot-check"]),
+            (Origin::Endpoint("https://m0:2379".to_owned()), vec!["cannot-check"]),
+            (Origin::Port("https://m0:2380".to_owned()), vec![]),
+        ];
+        for (origin, expected) in cases {
+            let is_forbidden = matches!(origin, Origin::File(..));
+            let unread = Certificates { origin, read: Err("denied".to_owned()), is_forbidden };
+            let mut found = Found::default();
+            check([&unread].into_iter(), 0.0, process, &mut found);
+            let ids: Vec<&str> = found.findings.iter().map(|finding| finding.id).collect();
+            assert_eq!(ids, expected, "{unread:?}");
+            assert_eq!(found.not_checked.len(), 1);
+        }
     }
 }

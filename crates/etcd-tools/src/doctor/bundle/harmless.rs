@@ -72,7 +72,7 @@ impl Harmless {
         let directories = seen.machine.directories.iter().filter(|(_, found)| found.is_ok()).map(|(path, _)| path);
         let files = seen.files.iter().filter_map(|file| match &file.origin {
             Origin::File(_, path) if file.read.is_ok() => Some(path),
-            Origin::File(..) | Origin::Port(_) => None,
+            Origin::File(..) | Origin::Port(_) | Origin::Endpoint(_) => None,
         });
         directories.chain(files).for_each(|path| harmless.add(&path.to_string_lossy()));
         if let Some(Ok(config)) = &seen.config {

@@ -30,8 +30,13 @@ pub async fn presented(context: &Context, facts: &Facts) -> Vec<Certificates> {
         |url: &&String| Address::parse(url).is_ok_and(|address| !matches!(context.tls.for_address(&address), Ok(None)));
     let asked = facts.answers.iter().filter(|answer| answer.relayed_for.is_none());
     let of_clients = asked.map(|answer| &answer.endpoint).filter(uses_tls).filter(|url| !is_down(url));
+    // An endpoint that has not answered is already a finding.
+    let has_answered = |url: &String| {
+        let mut answers = facts.answers.iter().filter(|answer| answer.relayed_for.is_none());
+        answers.any(|answer| answer.endpoint == *url && answer.status.is_ok())
+    };
     let fetch = async |url: &String| Certificates {
-        origin: Origin::Port(url.clone()),
+        origin: if has_answered(url) { Origin::Endpoint(url.clone()) } else { Origin::Port(url.clone()) },
         read: fetch(context, url).await,
         is_forbidden: false,
     };
