@@ -1,7 +1,7 @@
 //! Stops the writes to a source, and finds out whether it still has clients.
 //!
 //! A whole store is fenced with a CORRUPT alarm, which also stops deletions, compactions and the expiry of leases. That
-//! would stop the other customers of a shared etcd, so a prefix has [its own kind of fence](super::prefix_fence).
+//! would stop the other customers of a shared etcd, so a prefix has its own kind of fence, in `prefix_fence`.
 
 use std::time::Duration;
 
@@ -9,9 +9,9 @@ use kontiki_kv::standby::{Fence, Record, Request};
 use kontiki_kv::{Alarm, Command};
 
 use super::error::StandbyError;
+use super::etcd;
 use super::pair::Pair;
 use super::remote::{Activity, CallError, Remote};
-use super::{etcd, prefix_fence};
 use crate::bug::{self, planted};
 
 /// An etcd without streams has no clients if it receives no request for this long.
@@ -58,9 +58,7 @@ pub(super) async fn check_no_other<R: Remote>(pair: &Pair<R>, record: &Record) -
 
 /// Stops the writes to the source. Can be repeated.
 pub(super) async fn raise<R: Remote>(pair: &Pair<R>, record: &Record) -> Result<(), StandbyError> {
-    if !record.prefix.is_empty() {
-        return prefix_fence::raise(pair, record).await;
-    }
+    assert!(record.prefix.is_empty(), "an alarm would stop the other customers");
     set(&pair.source, Fence::of(record.epoch), true).await.map_err(StandbyError::at_source)?;
     // Of two standbys that raise their fences at the same time, at least one sees the other's.
     check_no_other(pair, record).await
@@ -70,9 +68,6 @@ pub(super) async fn raise<R: Remote>(pair: &Pair<R>, record: &Record) -> Result<
 ///
 /// Each cutover has its own fence, so a request of this call that arrives late cannot lift that of a later one.
 pub(super) async fn lift<R: Remote>(pair: &Pair<R>, record: &Record) -> Result<(), StandbyError> {
-    if !record.prefix.is_empty() {
-        return prefix_fence::lift(pair, record).await;
-    }
     for fence in raised(&pair.source).await.map_err(StandbyError::at_source)? {
         if record.has_cutover_of(fence) {
             set(&pair.source, fence, false).await.map_err(StandbyError::at_source)?;

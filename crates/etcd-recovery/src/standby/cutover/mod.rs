@@ -342,7 +342,10 @@ impl<R: Remote> Cutover<'_, R> {
         if current.epoch != self.record.epoch || !matches!(current.phase, Phase::Fencing | Phase::Drained) {
             return Err(Refusal::Superseded.into());
         }
-        fence::raise(self.pair, &self.record).await
+        match self.record.prefix.is_empty() {
+            true => fence::raise(self.pair, &self.record).await,
+            false => prefix_fence::raise(self.pair, &self.record).await,
+        }
     }
 
     /// The checks have compared all keys, and each revision since then has been checked against the one before it.
@@ -418,7 +421,7 @@ async fn abort_epoch<R: Remote>(pair: &Pair<R>, epoch: Option<u64>) -> Result<bo
             // Only this run can know that it has revoked the permissions, and not an operator or another standby.
             Phase::Following if epoch.is_some() => {
                 check_peer(pair, &record).await?;
-                return fence::lift(pair, &record).await;
+                return prefix_fence::lift(pair, &record).await;
             }
             // A claim may have arrived after its cutover was aborted, and would block other standbys.
             Phase::Following if !record.cutovers.is_empty() => {
@@ -434,7 +437,10 @@ async fn abort_epoch<R: Remote>(pair: &Pair<R>, epoch: Option<u64>) -> Result<bo
             return Err(if has_lost { StandbyError::AlreadyPromoted } else { error });
         }
         check_peer(pair, &record).await?;
-        fence::lift(pair, &record).await?;
+        match record.prefix.is_empty() {
+            true => fence::lift(pair, &record).await?,
+            false => prefix_fence::lift(pair, &record).await?,
+        }
         pair.apply(record.epoch, Action::Resume).await
     };
     pair.persist(PATIENCE, step).await?;
