@@ -19,10 +19,9 @@ use crate::reload::Reloading;
 use crate::rules::{Rules, Servers, Trust, with_reason};
 use crate::usage::TlsUsage;
 use crate::x509::Purpose;
-use crate::{CertificateProblem, HandshakeError, HandshakeFailure, Role, TlsError, TlsFiles, ciphers, files};
-
-/// A TLS connection that was opened with a [`Connector`].
-pub type ClientStream<IO> = tokio_rustls::client::TlsStream<IO>;
+use crate::{
+    CertificateProblem, ClientStream, HandshakeError, HandshakeFailure, Role, TlsError, TlsFiles, ciphers, files,
+};
 
 /// The protocols that are offered in the handshake (ALPN).
 type Protocols = &'static [&'static [u8]];

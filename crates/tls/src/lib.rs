@@ -19,6 +19,8 @@ mod acceptor;
 #[cfg(feature = "rustls")]
 mod ciphers;
 #[cfg(feature = "rustls")]
+mod client_stream;
+#[cfg(feature = "rustls")]
 mod connector;
 mod error;
 #[cfg(feature = "rustls")]
@@ -65,7 +67,9 @@ pub use absent::{Accepted, Acceptor, ClientStream, Connector, TlsSocket, TrustWa
 #[cfg(feature = "rustls")]
 pub use acceptor::{Accepted, Acceptor};
 #[cfg(feature = "rustls")]
-pub use connector::{ClientStream, Connector, ConnectorFiles};
+pub use client_stream::ClientStream;
+#[cfg(feature = "rustls")]
+pub use connector::{Connector, ConnectorFiles};
 pub use error::{HandshakeError, TlsError, TrustWithdrawn};
 #[cfg(feature = "rustls")]
 pub use explained::Explained;
