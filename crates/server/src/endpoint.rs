@@ -50,6 +50,9 @@ pub(crate) fn connection_settings(options: &ServerOptions, kind: ListenerKind) -
     }
 }
 
+/// The calls with which `ctl status` finds out why a member serves no certificates. They show no keys.
+const MONITORING_CALLS: [&str; 2] = ["/etcdserverpb.Maintenance/Status", "/etcdserverpb.Cluster/MemberList"];
+
 /// The server behind one listener.
 pub(crate) struct Endpoint {
     pub(crate) server: Arc<Server>,
@@ -136,7 +139,7 @@ impl Endpoint {
         mut request: Request<RecvStream>,
         respond: SendResponse<Bytes>,
     ) -> Beginning<'a> {
-        if !self.identifier.can_identify(arrival) {
+        if !self.identifier.can_identify(arrival) && !MONITORING_CALLS.contains(&request.uri().path()) {
             return Beginning::Selecting(Box::pin(async move {
                 if let Err(status) = self.identifier.until_bindings_are_known().await {
                     grpc::refuse(respond, &status);

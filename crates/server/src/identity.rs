@@ -23,6 +23,11 @@ use crate::arrival::ListenerKind;
 use crate::shared::Server;
 use crate::tenant_names::{in_certificate, in_host};
 
+/// Why a member without strict identity mode refuses a certificate.
+pub(crate) const BINDINGS_UNKNOWN: &str = "kontiki: this member has not read the tenant directory, so it cannot tell \
+    whether the certificate is bound to a tenant: use another member, or restart this one with the administrators' \
+    common names in --admin-cert-cn";
+
 /// What a client may use.
 #[derive(Debug)]
 pub(crate) enum Client {
@@ -111,14 +116,14 @@ impl Identifier {
     pub async fn until_bindings_are_known(&self) -> Result<(), Status> {
         // Before this, the member may not know that the cluster has tenants.
         self.server.until_caught_up().await?;
-        if let Some(tenants) = &self.tenants
-            && !tenants.until_known().await
-        {
-            return Err(Status::unavailable(
-                "kontiki: this member has not read the tenant directory, so it cannot tell whether the certificate is \
-                 bound to a tenant: use another member, or restart this one with the administrators' common names in \
-                 --admin-cert-cn",
-            ));
+        if let Some(tenants) = self.tenants.as_ref().filter(|tenants| tenants.are_unknown()) {
+            // A directory that is lost would let the client's own timeout hide the reason.
+            let is_lost = *self.server.is_opening_overdue.borrow()
+                || tenants.running().is_some_and(|host| host.directory_replica().trouble.is_some());
+            if is_lost || !tenants.until_known().await {
+                self.server.has_refused_certificate.store(true, Ordering::Relaxed);
+                return Err(Status::unavailable(BINDINGS_UNKNOWN));
+            }
         }
         self.knows_bindings.store(true, Ordering::Release);
         Ok(())

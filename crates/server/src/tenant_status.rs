@@ -116,14 +116,15 @@ fn voters(cluster: &Store) -> Vec<u64> {
 }
 
 /// Whether a tenant that is still applying a membership change may lose its quorum if this member stopped.
-pub(crate) fn is_needed_by_tenants(cluster: &Store) -> bool {
+pub(crate) fn is_needed_by_tenants(cluster: &Store, is_opening_overdue: bool) -> bool {
     // With fewer voters, waiting does not help: the cluster never tolerates the loss of one.
     if voters(cluster).len() < 3 {
         return false;
     }
     if cluster.tenants().as_ref().is_some_and(Tenants::are_unknown) {
-        // Without a leader, there is no quorum to protect, and the tenants stay unknown.
-        return has_leader(cluster);
+        // Without a leader, there is no quorum to protect, and the tenants stay unknown. A member that cannot open
+        // them gives them no vote, and needs a restart.
+        return has_leader(cluster) && !is_opening_overdue;
     }
     moving_now(cluster).iter().any(|moving| cluster.is_needed_by(&moving.voters))
 }

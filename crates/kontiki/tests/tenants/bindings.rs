@@ -149,6 +149,11 @@ async fn a_member_that_cannot_read_the_bindings_makes_no_certificate_an_administ
         assert!(!status.success(), "the tenant's client has written to the default tenant");
         error.contains("cannot tell whether the certificate is bound")
     });
+    let status = [&["ctl", "status"], &put[4..], &["--command-timeout=10s"]].concat();
+    until("the status has the reason", || {
+        let (status, shown, _) = run(secured.site.cluster.directory(), &status);
+        !status.success() && shown.contains("tenant directory")
+    });
 
     secured.site.cluster.kill(0);
     secured.site.cluster.set_flags(0, strict);

@@ -65,6 +65,8 @@ pub(crate) struct Server {
     pub(crate) tenant_status: watch::Sender<TenantStatus>,
     /// Whether the member has taken too long to open its tenants.
     pub(crate) is_opening_overdue: watch::Sender<bool>,
+    /// Whether it has refused a client because it did not know the certificate bindings.
+    pub(crate) has_refused_certificate: Arc<std::sync::atomic::AtomicBool>,
     /// None for the default tenant.
     pub(crate) tenant: Option<Arc<tenant::Scope>>,
     /// Figures for the plots of the console.
@@ -187,6 +189,7 @@ impl Server {
             refusals: watch::Sender::default(),
             tenant_status: watch::Sender::default(),
             is_opening_overdue: watch::Sender::default(),
+            has_refused_certificate: Arc::default(),
             tenant: None,
             #[cfg(feature = "console")]
             timeline: Arc::default(),

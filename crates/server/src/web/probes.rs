@@ -1,5 +1,6 @@
 //! `/health`, `/livez`, `/readyz`, `/prestop`: for probes and load balancers.
 
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use http::{Method, Response, StatusCode};
@@ -10,6 +11,7 @@ use tonic::Status;
 
 use super::responses::{get_expected, json, not_found, text};
 use crate::errors;
+use crate::identity::BINDINGS_UNKNOWN;
 use crate::metrics::Check;
 use crate::shared::Server;
 use crate::tenant_status::is_needed_by_tenants;
@@ -25,7 +27,9 @@ pub(crate) async fn prestop(server: &Server, method: &Method) -> Response<Body> 
     if method != Method::GET {
         return get_expected();
     }
-    let is_needed = || server.store.is_needed_for_quorum() || is_needed_by_tenants(&server.store);
+    let is_needed = || {
+        server.store.is_needed_for_quorum() || is_needed_by_tenants(&server.store, *server.is_opening_overdue.borrow())
+    };
     if is_needed() {
         tracing::warn!(
             "/prestop is waiting: stopping this member could cause the cluster or some of its tenants to lose \
@@ -97,6 +101,9 @@ async fn read(server: &Server, serializable: bool) -> Result<(), String> {
         // The member does not vote for its tenants until they run, so a rolling restart must not move on yet.
         if let Some(tenants) = server.store.tenants().filter(Tenants::are_founded) {
             tenants.host().await.map_err(errors::tenant).map_err(told)?;
+            if tenants.are_unknown() && server.has_refused_certificate.load(Relaxed) {
+                return Err(BINDINGS_UNKNOWN.to_owned());
+            }
         }
     }
     let any = KeyRange { key: "\0".into(), range_end: "\0".into() };
