@@ -82,6 +82,18 @@ pub(super) async fn check_no_other<R: Remote>(pair: &Pair<R>, record: &Record) -
     }
 }
 
+/// A claim does not show whether its cutover has finished, so the cutover of a whole store can only warn.
+pub(super) async fn warn_of_claims<R: Remote>(pair: &Pair<R>, record: &Record) -> Result<(), StandbyError> {
+    let roles = claims(pair, record).await?.foreign;
+    if !roles.is_empty() {
+        pair.warn(format!(
+            "the roles {roles:?} show that prefixes have been fenced, and their customers stay locked out of this \
+             standby. Finish or abort the cutovers of those prefixes first"
+        ));
+    }
+    Ok(())
+}
+
 /// Claims the prefix, and revokes its permissions. Can be repeated.
 pub(super) async fn raise<R: Remote>(pair: &Pair<R>, record: &Record) -> Result<(), StandbyError> {
     change(pair, AuthCommand::RoleAdd { name: claim_of(record) }).await?;
@@ -122,9 +134,12 @@ pub(super) async fn lift<R: Remote>(pair: &Pair<R>, record: &Record) -> Result<(
         // First, so that two standbys that give up do not wait for each other.
         withdraw(pair, record).await?;
         pair.sleep(RIVAL_GIVES_UP).await;
+        if claims(pair, record).await?.foreign.is_empty() {
+            change(pair, AuthCommand::RoleAdd { name: claim_of(record) }).await?;
+        }
         if let Some(role) = claims(pair, record).await?.foreign.first() {
             pair.warn(format!("the prefix stays fenced, because another standby claims it with the role {role:?}"));
-            return Ok(());
+            return withdraw(pair, record).await;
         }
     }
     // Until the claim is gone, no other standby revokes what this grants.

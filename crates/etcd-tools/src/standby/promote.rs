@@ -5,6 +5,7 @@ use std::cell::Cell;
 use kontiki_cli::Failure;
 use kontiki_cli::output::print_text;
 use kontiki_etcd_client::session::asked_to_end;
+use kontiki_etcd_recovery::standby::StandbyError;
 use kontiki_etcd_recovery::standby::cutover::{self, Aftermath, Failed, Promotion, Terms};
 use kontiki_etcd_recovery::standby::is_followed;
 use kontiki_kv::standby::Role;
@@ -92,6 +93,12 @@ async fn explain(args: &PromoteArgs, Failed { error, aftermath }: Failed) -> Fai
     const ABORTED: &str = "The cutover has been aborted, and the source accepts writes";
     let advice = match aftermath {
         Aftermath::NotBegun => None,
+        Aftermath::Aborted { .. } if matches!(error, StandbyError::ForeignFence | StandbyError::PrefixClaimed(_)) => {
+            Some(
+                "This cutover has been aborted. Move any switched clients to the side that the other one chooses"
+                    .to_owned(),
+            )
+        }
         Aftermath::Aborted { after_switch: false } => Some(ABORTED.to_owned()),
         Aftermath::Aborted { after_switch: true } => {
             Some(match hook::run(args.switch_back.as_deref(), args.timeout).await {

@@ -167,7 +167,7 @@ async fn a_resumed_cutover_of_a_prefix_notices_a_deleted_role_and_a_cutover_of_t
     let _followers = [of_a.follow("--prefix=/a/"), of_b.follow("--prefix=/b/"), whole.follow("")];
     let interrupt = |replication: &Replication| {
         let promote = [replication.command("standby promote"), vec!["--switch=kill -9 $PPID".to_owned()]].concat();
-        attempt(&promote).unwrap_err();
+        attempt(&promote).unwrap_err()
     };
 
     interrupt(&of_b);
@@ -175,7 +175,7 @@ async fn a_resumed_cutover_of_a_prefix_notices_a_deleted_role_and_a_cutover_of_t
     assert_contains(&fails(&of_b.command("standby promote")), "were changed");
 
     interrupt(&of_a);
-    interrupt(&whole);
+    assert_contains(&interrupt(&whole), "prefixes have been fenced");
     assert_contains(&fails(&of_a.command("standby promote")), "the cutover of another standby");
     assert_contains(&of_a.standby.refuses("put /a/key 2"), "standby");
 }

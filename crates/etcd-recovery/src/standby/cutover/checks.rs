@@ -65,6 +65,7 @@ pub async fn check<R: Remote>(pair: &Pair<R>, terms: Terms) -> Result<u64, Stand
     };
     pair.persist(PATIENCE, refresh).await?;
     if terms.fences && record.prefix.is_empty() {
+        pair.persist(PATIENCE, async || prefix_fence::warn_of_claims(pair, &record).await).await?;
         check_alarm_fence(pair, terms).await?;
     } else if terms.fences {
         pair.persist(PATIENCE, async || check_prefix_fence(pair, &record, terms).await).await?;
