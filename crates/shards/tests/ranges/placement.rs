@@ -68,12 +68,13 @@ async fn no_retention_period_ends_by_a_clock_that_nothing_has_confirmed() {
         let store = cluster.stores.store(StoreId(1));
         store.announce_safe_point_in(Scope::Keyspace(0), now).await.unwrap()
     };
-    assert!(collect(&cluster).await > Timestamp::ZERO);
+    until("a new store collects", async || collect(&cluster).await > Timestamp::ZERO).await;
 
     cluster.stores.stop(StoreId(1)).await;
     let stopped = Timestamp::of_millis(kontiki_world::time_of_day_ms());
     cluster.stores.restart(StoreId(1)).await.unwrap();
     let is_later = async || kontiki_world::time_of_day_ms() > stopped.physical() + 100;
     until("the period has passed by the clock", is_later).await;
+    until("the store has a time", async || cluster.stores.store(StoreId(1)).time_of_day_ms().is_some()).await;
     assert!(collect(&cluster).await < stopped);
 }
