@@ -244,6 +244,10 @@ impl Rewrite {
         for table in added.tables.iter().rev() {
             self.put_on_top(table, &mut parts, output)?;
         }
+        // Discarding reads the tables, and would take one that is still in the buffer for corrupt.
+        if !added.discarded.is_empty() {
+            output.close_file()?;
+        }
         for part in &mut parts {
             for span in &added.discarded {
                 part.discard(span);
