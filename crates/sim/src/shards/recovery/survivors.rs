@@ -28,6 +28,8 @@ struct Known {
     ledgers: BTreeMap<StoreId, (u64, Ledger)>,
     /// The ranges whose bounds the recovery has changed.
     fitted: BTreeSet<RangeId>,
+    /// The recovery has taken a step.
+    has_begun: bool,
 }
 
 impl Survivors {
@@ -37,7 +39,7 @@ impl Survivors {
             (*id, (scene.driver.cluster.lives(NodeId(id.0)), applied_ledger(store)))
         };
         let ledgers = running.iter().map(read).collect();
-        Survivors(Arc::new(Mutex::new(Known { ledgers, fitted: BTreeSet::new() })))
+        Survivors(Arc::new(Mutex::new(Known { ledgers, ..Known::default() })))
     }
 
     fn lock(&self) -> MutexGuard<'_, Known> {
@@ -47,17 +49,18 @@ impl Survivors {
     /// Is told about each step before it is taken, and forgets the keys that a survivor has lost through no fault of the recovery.
     ///
     /// That happens if an outdated replica catches up from a snapshot, because its range has kept its quorum. The snapshot lacks
-    /// the keys that were split off meanwhile.
+    /// the keys that were split off meanwhile. And a removal that was ordered before the disaster can wait for several election timeouts.
     pub fn before_step(&self, site: &Site, step: &Step) {
-        let Known { ledgers, fitted } = &mut *self.lock();
+        let Known { ledgers, fitted, has_begun } = &mut *self.lock();
         for (store, replicas) in site.stores.replicas() {
             let Some((_, ledger)) = ledgers.get_mut(&store) else { continue };
             ledger.retain(|key, (_, range)| {
                 let has_range = replicas.iter().any(|replica| replica.descriptor.id == *range);
                 let has_own_copy = replicas.iter().any(|replica| has_key(&replica.descriptor.span, key));
-                has_own_copy || !has_range || fitted.contains(range)
+                has_own_copy || !has_range && *has_begun || fitted.contains(range)
             });
         }
+        *has_begun = true;
         if let Step::Fit { range, .. } = step {
             fitted.insert(*range);
         }
