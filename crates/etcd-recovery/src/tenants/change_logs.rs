@@ -44,6 +44,8 @@ const PAUSE_MAX: Duration = Duration::from_secs(30);
 const KEEP_OPEN_MAX: Duration = Duration::from_secs(600);
 /// The pause between two attempts to catch up. It is long enough for an unused tenant to become dormant.
 const CATCH_UP_PAUSE: Duration = Duration::from_secs(3);
+/// The longest pause after a round that has saved no known change.
+const TAKEOVER_PAUSE: Duration = Duration::from_secs(1);
 
 /// What the scheduler of a tenant's backups needs to know about its change log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -362,12 +364,16 @@ impl ChangeLogs {
         let had_failed = std::mem::replace(&mut status.has_failed, failure.is_some());
         match &outcome {
             Ok(saved) => {
-                if saved.is_some() && !status.must_take_over {
+                let is_settled = saved.is_some() && !status.must_take_over;
+                // A round that has only found out where the files end must not make the first change wait for an interval.
+                let has_saved_change = is_settled && status.settled.is_some();
+                if is_settled {
                     status.settled = *saved;
                     status.settled_at = began;
                     status.unsaved_since = None;
                 }
-                status.due = began.saturating_add(interval);
+                status.due =
+                    began.saturating_add(if has_saved_change { interval } else { interval.min(TAKEOVER_PAUSE) });
                 status.backoff = Backoff::default();
             }
             Err(_) => status.backoff.fail(self.member.process().now(), PAUSE_MAX),
