@@ -20,7 +20,9 @@ pub struct Sharded;
 
 fn ask(cluster: &Cluster, words: &[&str]) -> Result<Value, String> {
     let text = cluster.tool("ranges", &[words, &["-w", "json"]].concat())?;
-    serde_json::from_str(&text).map_err(|_| text)
+    // Warnings follow the result.
+    let first = serde_json::Deserializer::from_str(&text).into_iter().next();
+    first.and_then(Result::ok).ok_or(text.clone())
 }
 
 fn id_at(cluster: &Cluster, at: usize) -> Result<u64, String> {
