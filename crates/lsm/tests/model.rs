@@ -270,6 +270,27 @@ fn a_span_that_is_discarded_during_a_compaction_still_frees_its_space() {
 }
 
 #[test]
+fn a_table_that_a_compaction_cuts_is_not_taken_for_corrupt_when_a_span_is_discarded() {
+    let random = &mut Random::new(1);
+    let mut tree = open_with(&SimDisk::new(1), 16 << 10);
+    let few = [0, 38, 39].map(|number| (key(1, number), Some(noise(random, 1)))).into();
+    write(&mut tree, &few, &[], Bytes::new()).unwrap();
+    // These flushes are small, so only the compaction splits the partition.
+    for first in 0..8 {
+        let changes = (first..40).step_by(8).map(|number| (key(1, number), Some(noise(random, 1_500)))).collect();
+        write(&mut tree, &changes, &[], Bytes::new()).unwrap();
+    }
+    let mut compaction = tree.begin_compaction(Effort::Idle).unwrap();
+    compaction.run().unwrap();
+    write(&mut tree, &few, &[], Bytes::new()).unwrap();
+    let last = Span { start: key(1, 39).to_vec(), end: vec![2] };
+    write(&mut tree, &Changes::new(), &[last], Bytes::new()).unwrap();
+    tree.install(&mut compaction).unwrap();
+    compaction.close();
+    assert_eq!(tree.version().findings(), 0);
+}
+
+#[test]
 fn a_read_that_must_not_block_needs_cached_blocks_and_reports_no_corruption() {
     let (disk, expected) = grown(3, 20);
     let mut options = options(&disk, 4 << 10);
