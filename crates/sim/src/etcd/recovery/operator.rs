@@ -244,7 +244,7 @@ impl<'c> Operator<'c> {
     /// While clients write and nothing fails, times between two backups can be restored, with every write before them.
     fn check_change_log(&mut self) -> Result<(), Violation> {
         let deadline = self.cluster.now() + RECOVERY;
-        let mut has_seen_changes = false;
+        let mut rounds_with_changes = 0;
         while self.cluster.now() < deadline {
             let (branch, leader) = self.leader()?;
             let revision = leader.reader().revision();
@@ -254,18 +254,18 @@ impl<'c> Operator<'c> {
             // A short retention can remove a moment soon after the change log has reached it, so the wait varies.
             let wait = Dice(&mut self.random).millis(500, 8_000);
             self.cluster.run_for(wait)?;
-            has_seen_changes |= leader.reader().revision() > revision;
+            rounds_with_changes += u32::from(leader.reader().revision() > revision);
             let Ok(restored) = self.restore(Choice::Exactly(branch, moment), 1)? else { continue };
             let reached = restored.state.version.revision;
             if restored.saved_until >= time && reached < revision && leader.leadership().borrow().is_leader {
                 return Err(self.violation(NOTHING_LOST, format!("{moment} is revision {reached}, after {revision}")));
             }
-            if reached > restored.base_revision || !has_seen_changes {
+            if reached > restored.base_revision || rounds_with_changes == 0 {
                 return Ok(());
             }
         }
-        // A cluster that is over its quota hardly changes.
-        match has_seen_changes {
+        // A cluster that is over its quota hardly changes, and a backup may happen to follow its last changes at once.
+        match rounds_with_changes > 2 {
             true => Err(self.violation("backups catch up", "no time between two backups can be restored".to_owned())),
             false => Ok(()),
         }
