@@ -173,7 +173,7 @@ impl RestoreError {
                     .to_owned()
             }
             RestoreError::SpaceUnknown(_) => {
-                "Start that store. If you know that it has enough room or no quota, pass --assume-enough-space."
+                "Check that store. If you know that it has enough room or no quota, pass --assume-enough-space."
                     .to_owned()
             }
             RestoreError::OtherRestore { .. } => {

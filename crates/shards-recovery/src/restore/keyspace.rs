@@ -110,7 +110,7 @@ impl<'a> KeyspaceRestore<'a> {
             let ranges = client.ranges(Span::default()).await?;
             match unreported(&status, &ranges, self.into.id).first() {
                 None => return Ok(status),
-                Some(store) if store.is_up && host.now() < until => host.pause(REPORT_TIMEOUT / 50).await,
+                Some(_) if host.now() < until => host.pause(REPORT_TIMEOUT / 50).await,
                 Some(store) => return Err(RestoreError::SpaceUnknown(store.info.id)),
             }
         }

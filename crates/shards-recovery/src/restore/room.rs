@@ -10,9 +10,10 @@ pub(super) fn fits(bytes: u64, quota: u64) -> bool {
 }
 
 /// The stores with ranges of a keyspace whose size and quota are unknown. A new leader of placement has no earlier reports.
+/// A store that is down takes no part in the restore, so it cannot stop it halfway.
 pub(super) fn unreported<'s>(status: &'s ClusterStatus, ranges: &[RangeInfo], keyspace: u32) -> Vec<&'s StoreStatus> {
     let own = ranges_of(keyspace, ranges);
-    holders(status, &own).filter(|store| store.load == StoreLoad::default()).collect()
+    holders(status, &own).filter(|store| store.is_up && store.load == StoreLoad::default()).collect()
 }
 
 fn ranges_of(keyspace: u32, ranges: &[RangeInfo]) -> Vec<&RangeInfo> {
@@ -56,4 +57,25 @@ pub(super) fn check_stores(
 fn part(bytes: u64, share: u64, whole: u64) -> u64 {
     assert!(share <= whole, "a share is counted from the same list as its whole");
     (u128::from(bytes) * u128::from(share)).checked_div(whole.into()).unwrap_or(0) as u64
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_store_that_is_up_must_have_reported_its_size() {
+        let mut range = RangeInfo::default();
+        range.descriptor.voters = vec![StoreId(1), StoreId(2), StoreId(3)];
+        let store = |id: u64, is_up: bool, bytes: u64| {
+            let mut store = StoreStatus { is_up, ..StoreStatus::default() };
+            store.info.id = StoreId(id);
+            store.load.bytes = bytes;
+            store
+        };
+        let stores = vec![store(1, true, 7), store(2, true, 0), store(3, false, 0)];
+        let status = ClusterStatus { stores, ..ClusterStatus::default() };
+        let found: Vec<StoreId> = unreported(&status, &[range], 1).iter().map(|store| store.info.id).collect();
+        assert_eq!(found, [StoreId(2)]);
+    }
 }

@@ -408,7 +408,7 @@ pub(super) struct RestoredKeyspace {
     /// Overwrite the current contents of the target keyspace. Stop its clients first. Requires --time or --backup
     #[arg(long, requires = "keyspace")]
     pub replace: bool,
-    /// Restore the keyspace even if one of its stores is down and its size and quota are unknown
+    /// Restore the keyspace even if one of its stores is up but does not report its size and quota
     #[arg(long, requires = "keyspace")]
     pub assume_enough_space: bool,
 }

@@ -144,7 +144,7 @@ async fn one_keyspace_comes_back_into_a_cluster_that_goes_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_keyspace_is_not_restored_onto_a_store_whose_quota_is_unknown() {
+async fn a_keyspace_is_restored_while_a_store_is_down_that_has_never_reported_its_size() {
     let mut cluster = Operated::start(3, &[]).await;
     commit(&keyspace(&cluster, "shop").await, &[("k", "v")]).await;
     cluster.terminal.text("backups now --to place").await;
@@ -157,14 +157,7 @@ async fn a_keyspace_is_not_restored_onto_a_store_whose_quota_is_unknown() {
     }
     cluster.terminal.until("get k --txn --keyspace shop", |_| true).await;
     let restore = "backups restore --from place --keyspace shop --into copy";
-    wait_for(async || {
-        let output = cluster.terminal.run("simple", restore).await;
-        assert!(!output.status.success(), "{output:?}");
-        let error = String::from_utf8(output.stderr).unwrap();
-        if error.contains("store 3 has not reported its size") { Ok(()) } else { Err(error) }
-    })
-    .await;
-    cluster.terminal.text(&format!("{restore} --assume-enough-space")).await;
+    cluster.terminal.until(restore, |_| true).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
