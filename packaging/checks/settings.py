@@ -249,7 +249,7 @@ def check_restore(program: str, chart: Chart) -> None:
         {"from": "/var/backups/kontiki", "cluster": str(clusters(program)[0]["cluster"]), "backup": "1"},
         {"revision": "1", "bump-revision": "1000000000", "mark-compacted": "true"},
         {"all": "true", "tenant-ports": "24000-24999"},
-        {"all": "true", "without-ports": "true"},
+        {"all": "true", "without-ports": "true", "assume-complete-settings": "true"},
     ]
     # The backup has no later point to recover to and no named tenants, so the binary only parses these.
     later = [
