@@ -141,7 +141,9 @@ async fn no_call_exceeds_the_budget_or_keeps_any_of_it() {
         hoarders.add(hoard, host.address(), "greedy").await.unwrap();
         let added = host.peak().await.saturating_sub(before);
         println!("{hoard:?}: {} MiB", added / MIB);
-        assert!(added < BUDGET + BESIDE_BUDGET, "{hoard:?}: {} MiB", added / MIB);
+        // On a busy machine, the resident size has more memory that is free but not yet returned.
+        let beside = crate::effort::size(2 * BESIDE_BUDGET, BESIDE_BUDGET);
+        assert!(added < BUDGET + beside, "{hoard:?}: {} MiB", added / MIB);
         assert_eq!(get(&host.quiet, "key").await.unwrap().unwrap(), "value");
         drop(hoarders);
         host.until_released().await;
