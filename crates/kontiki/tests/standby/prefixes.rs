@@ -155,7 +155,10 @@ async fn of_two_simultaneous_cutovers_of_a_prefix_at_most_one_succeeds() {
 
     let stores = [&source, &both[0].standby, &both[1].standby];
     let is_writable = |store: &&Store| attempt(&store.as_user("a:word").command("ctl put /a/key 2")).is_ok();
-    assert_eq!(stores.into_iter().filter(is_writable).count(), 1, "{results:?}");
+    let writable = stores.into_iter().filter(is_writable).count();
+    // If both give up at the same moment, each may leave the permissions to the other, and must say so.
+    let have_warned = results.iter().all(|result| result.as_ref().is_err_and(|said| said.contains("stays fenced")));
+    assert!(writable == 1 || writable == 0 && have_warned, "{writable}: {results:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
