@@ -257,7 +257,8 @@ pub fn slow_disks(product: Product) {
     // Each write takes several seconds, so the quick run tries only the leader and one follower.
     for at in (leader..).map(|at| at % 3).take(effort::size(2, 3)) {
         let key = format!("{}-slow", PREFIXES[at]);
-        cluster.client(at).put(&key, &key, CALL_TIMEOUT).unwrap();
+        // A transaction takes up to three requests, each of which waits for the disks.
+        cluster.client(at).put(&key, &key, CALL_TIMEOUT * 3).unwrap();
         assert_eq!(cluster.client((at + 1) % 3).get(&key).unwrap(), Some(key));
     }
     assert_eq!(cluster.leader(), leader, "no other member can do better");

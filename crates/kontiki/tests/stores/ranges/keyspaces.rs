@@ -127,8 +127,15 @@ async fn remove_files_while_full(cluster: &Operated, files: &Client) {
     commit(files, &[("inode", &attributes), ("large", &"v".repeat(3 << 20))]).await;
     let value = "v".repeat(10_000);
     let is_full = |error: &TxnError| error.to_string().contains("is full");
+    // After a split, the sizes of ranges are guesses. Their sum may fall below the quota before all of them are measured.
+    let is_guess = |error: &TxnError| {
+        let text = error.to_string();
+        let bytes = text.split_once("it holds ").and_then(|(_, rest)| rest.split(' ').next()?.parse::<u64>().ok());
+        bytes.is_some_and(|bytes| bytes < 3 << 20)
+    };
     wait_for(async || {
-        try_commit(files, &[("more", &value)]).await.err().filter(is_full).ok_or("it takes data".to_owned())
+        let refusal = try_commit(files, &[("more", &value)]).await.err();
+        refusal.filter(|error| is_full(error) && !is_guess(error)).ok_or("it takes data".to_owned())
     })
     .await;
 
