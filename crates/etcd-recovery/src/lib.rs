@@ -20,7 +20,6 @@
 #![allow(missing_docs, rustdoc::private_intra_doc_links)]
 
 mod bug;
-mod claim;
 mod duties;
 mod error;
 pub mod keys;

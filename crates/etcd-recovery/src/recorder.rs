@@ -12,9 +12,9 @@ use kontiki_backups::heads::Ownership;
 use kontiki_backups::scheduler::Backoff;
 use kontiki_kv::standby::{Phase, Role};
 
-use crate::claim::{Claim, Standing};
 use crate::error::BackupError;
 use crate::keys;
+use crate::legacy::claim_files::Claim;
 use crate::legacy::{self, before_lineages};
 use crate::lineage;
 use crate::names::{RepositoryName, SegmentName};
@@ -23,6 +23,7 @@ use crate::past::{Fit, Past};
 use crate::progress::FAILING_MAX;
 use crate::repository::Repository;
 use crate::segment;
+use crate::shared::Standing;
 use crate::shared::{BackupState, Chosen, Duty, TICK};
 use crate::tail::Next;
 

@@ -29,7 +29,7 @@ pub struct Snapshot {
     pub timeline: Option<Timeline>,
     /// The fingerprint of its last revision, if that is known.
     pub last_change: Option<String>,
-    /// Identifies the cluster that takes a scheduled backup of a tenant.
+    /// Below feature level 1, this identifies the cluster that takes a scheduled backup of a tenant.
     pub token: Option<BackupToken>,
 }
 
@@ -121,16 +121,6 @@ pub fn last_change(repository: &Repository, name: &BackupName) -> Option<String>
 /// Whether a backup's receipt says that its cluster had other tenants. Releases before 0.1.4 do not record that.
 pub fn omits_tenants(repository: &Repository, name: &BackupName) -> bool {
     noted(repository, name, "omits_tenants") == Some(true.into())
-}
-
-/// The token in the receipt of a tenant's backup. `None` if there is none, or if no later attempt could read it either.
-pub fn token(repository: &Repository, name: &BackupName) -> Result<Option<BackupToken>, BackupError> {
-    let receipt = match repository.destination.read_all(&repository.backup_path(name, RECEIPT)) {
-        Err(error) if error.is_archived() || error.is_undecryptable() => return Ok(None),
-        read => read?,
-    };
-    let mut receipt: Value = serde_json::from_slice(&receipt).unwrap_or_default();
-    Ok(receipt.get_mut("token").and_then(|token| serde_json::from_value(token.take()).ok()))
 }
 
 /// The number of keys in a backup. Earlier versions did not put it into the receipt.

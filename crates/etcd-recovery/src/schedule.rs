@@ -9,7 +9,6 @@ use kontiki_backups::retention::Retention;
 use kontiki_backups::scheduler::{Scheduler, Subject, Survey, Task, periods_of};
 use kontiki_store::standby::Mode;
 
-use crate::claim::Standing;
 use crate::error::BackupError;
 use crate::legacy::before_lineages::before_lineage;
 use crate::names::{BackupName, RepositoryName, Timeline};
@@ -18,6 +17,7 @@ use crate::progress::FAILING_MAX;
 use crate::repository::{Backup, Backups, Repository};
 use crate::retention::Expiry;
 use crate::save::Snapshot;
+use crate::shared::Standing;
 use crate::shared::{BackupState, Chosen, TICK};
 use crate::{keys, lineage, retention, save};
 

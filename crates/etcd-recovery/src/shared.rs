@@ -14,8 +14,8 @@ use kontiki_sync::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
 use crate::bug::{self, planted};
-use crate::claim::{Claim, Standing};
 use crate::error::BackupError;
+use crate::legacy::claim_files::Claim;
 use crate::names::Timeline;
 use crate::notes::Journal;
 use crate::progress::Progress;
@@ -96,6 +96,17 @@ impl ChangeLog {
 /// An unbroken time in which this member is responsible for the backups: its term as the leader, or zero for always.
 pub type Duty = u64;
 
+/// Whether a writer still has its directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Standing {
+    /// It has.
+    Held,
+    /// Somebody else has taken over, or the files were removed.
+    Replaced,
+    /// The writer before has taken the directory back.
+    Refused,
+}
+
 /// Where a member adds its files.
 #[derive(Clone)]
 pub struct Chosen {
@@ -103,7 +114,7 @@ pub struct Chosen {
     pub duty: Duty,
     /// The directory.
     pub repository: Repository,
-    /// The claim to it. The default tenant has none if it has timelines, or if its directory has no lineage.
+    /// The claim to it. There is none if the writer has timelines, or if the directory has no lineage.
     pub claim: Option<Claim>,
     /// The timeline.
     pub timeline: Timeline,
@@ -176,8 +187,8 @@ impl BackupState {
     pub fn standing(&self, chosen: &Chosen) -> Result<Standing, BackupError> {
         let repository = &chosen.repository;
         let claimed = chosen.claim.map(|claim| claim.standing(repository)).transpose()?;
-        // Clusters without a lineage share their directory, and every writer of a tenant leaves a claim.
-        if repository.name.branch.is_none() || self.tenant.is_some() || claimed.is_some_and(|it| it != Standing::Held) {
+        // Clusters without a lineage share their directory.
+        if repository.name.branch.is_none() || claimed.is_some_and(|it| it != Standing::Held) {
             return Ok(claimed.unwrap_or(Standing::Held));
         }
         Ok(match repository.heads().ownership(self)? {

@@ -20,6 +20,7 @@ use kontiki_store::tenants::{ClusterBranch, Host, Record, State};
 
 use crate::bug::{self, planted};
 use crate::error::BackupError;
+use crate::legacy::tokens::{self, Found};
 use crate::names::BackupName;
 use crate::plan::Chain;
 use crate::repository::{Backup, Backups, Repository};
@@ -212,9 +213,11 @@ impl Subject for Tenant<'_> {
         let revision = self.host.replica(self.record.id).revision;
         let repository = self.directories().current();
         let backups = repository.backups()?;
-        // Otherwise the backups of a copy would postpone this cluster's own indefinitely.
+        // A copy without timelines may have left the settings alone. Its backups must not postpone this cluster's own.
         let is_own = self.saved.get().is_some_and(|saved| backups.good.last().is_some_and(|it| it.name == saved.name));
-        if !is_own && self.directories().has_foreign_backup(&repository, &backups) {
+        if !is_own
+            && Found::in_newest_backup(&repository, &backups).has_foreign(&self.host.backup_tokens(self.record.id))
+        {
             return Ok(Survey::NoBackup);
         }
         let counts =
@@ -252,12 +255,15 @@ impl Subject for Tenant<'_> {
         self.logs.comparison.finish(member, self.host)?;
         let state = self.directories().state(open.store(), None);
         let Some(Selected { repository, token, past }) = self.directories().select(&state)? else { return Ok(None) };
-        // Backups matter most when the members' disks are full, and the tenant directory accepts no writes then.
-        let token = token
-            .inspect_err(|error| {
+        let token = match token {
+            Some(Ok(token)) => tokens::mark_backup(&state, &repository, token)?,
+            // Backups matter most when the members' disks are full, and the tenant directory accepts no writes then.
+            Some(Err(error)) => {
                 tracing::debug!(%error, tenant = self.record.name, "cannot commit a backup token; continuing without");
-            })
-            .ok();
+                None
+            }
+            None => None,
+        };
         // A destination that refuses deletions must still get new backups.
         let now = member.process().time_of_day_ms();
         if let Err(error) = retention::clean(&repository, &repository.backups()?, Some(member.id()), now) {

@@ -1,8 +1,8 @@
-//! Tells a tenant's own backups from those that a copy of the cluster has written.
+//! Records where a cluster writes a tenant's backups, and the tokens by which release 0.1.3 recognizes its own files.
 //!
 //! A cluster whose data directories were copied has the same tenant IDs as the original, so both would write to the
-//! same backup directories. Before each scheduled backup, the cluster therefore commits a new token to its tenant
-//! directory, and stores that token with the backup. A copy issues different tokens from the moment it diverges.
+//! same backup directories. Without timelines, the cluster therefore commits a new token to its tenant directory before each
+//! scheduled backup, and stores that token with the backup. A copy issues different tokens from the moment it diverges.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,8 +1,5 @@
 //! Says who writes the change log in a directory. A writer leaves a claim, and writes only while its claim is the newest. No claim
 //! is ever overwritten, because some buckets forbid that.
-//!
-//! A tenant's claims carry its cluster's backup token. The default tenant needs [claims](crate::legacy::claims) only below
-//! feature level 1.
 
 use std::fmt;
 
@@ -10,6 +7,7 @@ use kontiki_store::tenants::BackupToken;
 
 use crate::error::BackupError;
 use crate::repository::Repository;
+use crate::shared::Standing;
 
 /// The name of a claim. The newest is the greatest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -19,17 +17,6 @@ pub struct Claim {
     number: u32,
     random: u32,
     insists: bool,
-}
-
-/// Whether a writer still has its directory.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
-    /// It has.
-    Held,
-    /// Somebody else has taken over, or the files were removed.
-    Replaced,
-    /// The writer before has taken the directory back.
-    Refused,
 }
 
 impl Claim {

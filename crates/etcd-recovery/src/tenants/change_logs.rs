@@ -20,8 +20,8 @@ use kontiki_sync::Mutex;
 use super::comparison::Comparison;
 use super::directories::{Directories, Selected, branch_name};
 use super::member::Member;
-use crate::claim::Claim;
 use crate::error::BackupError;
+use crate::legacy::tokens;
 use crate::names::{RepositoryName, Timeline};
 use crate::past::{Fit, Past};
 use crate::recorder::{Position, Recorder};
@@ -423,7 +423,7 @@ fn write(
     Ok(recorder.flush(mark.revision)?.then_some(mark))
 }
 
-/// Claims the tenant's directory and chooses a timeline. Returns the timeline of the newest backup there.
+/// Takes the tenant's directory and chooses a timeline. Returns the timeline of the newest backup there.
 fn take_over(
     directories: &Directories<'_>,
     state: &BackupState,
@@ -432,19 +432,23 @@ fn take_over(
 ) -> Result<Option<Timeline>, BackupError> {
     state.store.check_agreement().map_err(BackupError::Diverged)?;
     let Some(Selected { repository, token, .. }) = directories.select(state)? else { return Ok(None) };
-    let token = token?;
+    let token = token.transpose()?;
     // A leader that was deposed must not displace the claim of its successor.
     if state.duty() != Some(duty) {
         return Ok(None);
     }
-    let scope = if state.by_all { directories.member.id() } else { 0 };
-    let claim = Claim::with_token(&repository, scope, token)?;
-    // Only since the claim has the directory had no other writer.
+    let claim = token.map(|token| tokens::claim(state, &repository, token)).transpose()?;
+    if !state.may_add_to(&repository)? {
+        return Ok(None);
+    }
+    // Only now has the directory no other writer.
     let past = Past::of(state, &repository)?;
     if past.fit == Fit::Diverged {
         return Err(BackupError::OtherWriter(repository.show()));
     }
     let based = past.chain.as_ref().and_then(|chain| chain.base.name.timeline);
-    recorder.go_on(duty, repository, Some(claim), Some(past))?;
+    // With heads, a claim only keeps out copies that have no timelines.
+    let claim = if state.store.timelines().place().is_some() && repository.heads().exist()? { None } else { claim };
+    recorder.go_on(duty, repository, claim, Some(past))?;
     Ok(based)
 }

@@ -11,16 +11,15 @@ use std::sync::Arc;
 use kontiki_backups::destination::{Destination, Subdirectory};
 use kontiki_backups::time;
 use kontiki_code_size::ColdSort;
-use kontiki_store::tenants::{BackupToken, BackupTokens, lineage};
+use kontiki_store::tenants::{BackupTokens, lineage};
 
 use super::directories::directory;
 use crate::bug::{self, planted};
-use crate::claim::Claim;
 use crate::error::BackupError;
+use crate::legacy::tokens::Found;
 use crate::names::{BackupName, RepositoryName};
 use crate::plan::Chain;
 use crate::repository::{Backup, Backups, Repository, SNAPSHOT};
-use crate::save;
 
 /// The tenant that has the name now.
 #[derive(Clone, Debug)]
@@ -99,7 +98,7 @@ struct Directory {
     repository: Repository,
     backups: Backups,
     /// The tokens of those who write its change log.
-    claims: Vec<BackupToken>,
+    claims: Found,
     /// It has only manual backups, whose heads show that they are from one history. Earlier releases could also put a
     /// manual backup into a directory of its own without a reason.
     is_manual_branch: bool,
@@ -110,7 +109,7 @@ impl Directory {
         self.repository.name.cluster
     }
 
-    /// Without scheduled backups, it was begun by `backup now`, and no token says which copy of the cluster that was.
+    /// Without scheduled backups, it was begun by `backup now`, and nothing says which copy of the cluster that was.
     fn is_scheduled(&self) -> bool {
         self.backups.good.iter().any(|backup| backup.name.timeline.is_some())
     }
@@ -132,7 +131,12 @@ impl TenantBackups {
             let backups = repository.backups()?;
             let is_manual = !backups.good.is_empty() && backups.good.iter().all(|it| it.name.timeline.is_none());
             let is_manual_branch = is_manual && repository.heads().exist()?;
-            directories.push(Directory { backups, claims: Claim::tokens(&repository)?, is_manual_branch, repository });
+            directories.push(Directory {
+                backups,
+                claims: Found::in_claims(&repository)?,
+                is_manual_branch,
+                repository,
+            });
         }
         Ok(TenantBackups { destination, directories })
     }
@@ -162,9 +166,9 @@ impl TenantBackups {
         Ok(found)
     }
 
-    /// The tokens of the claims to a directory.
-    pub(super) fn claims(&self, name: RepositoryName) -> impl Iterator<Item = BackupToken> {
-        self.directories.iter().filter(move |it| it.repository.name == name).flat_map(|it| it.claims.iter().copied())
+    /// Whether a copy without timelines has written to the change log in a directory.
+    pub(super) fn has_foreign_claim(&self, name: RepositoryName, own: &BackupTokens) -> bool {
+        self.directories.iter().any(|it| it.repository.name == name && it.claims.has_foreign(own))
     }
 
     /// Excludes directories from the choice.
@@ -191,7 +195,7 @@ impl TenantBackups {
 
     /// The backup that `chosen` names, or else the newest, preferably of the owner.
     pub fn choose(&self, owner: Option<&Owner>, chosen: Option<&str>) -> Result<(Repository, Backup), ChoiceError> {
-        let chosen = chosen.map(|text| text.trim().rsplit('/').next().unwrap_or_default().trim_end_matches(SNAPSHOT));
+        let chosen = chosen.map(backup_in);
         let mut found = self.candidates(owner, chosen)?;
         // A number is ambiguous even for one customer, because each directory counts for itself.
         if chosen.is_none()
@@ -251,8 +255,9 @@ impl TenantBackups {
         let is_foreign = if directory.is_manual_branch {
             self.has_branches(tenant)
         } else if writes_to(owner, &directory.repository) {
-            let token = save::token(&directory.repository, &backup.name)?;
-            token.zip(owner.tokens.as_ref()).is_some_and(|(token, tokens)| tokens.is_foreign(token))
+            // If the directory has heads, the plan also requires the owner to descend from them.
+            let found = Found::in_backup(&directory.repository, &backup.name)?;
+            owner.tokens.as_ref().is_some_and(|tokens| found.has_foreign(tokens))
         } else {
             directory.is_scheduled()
         };
@@ -293,6 +298,11 @@ impl TenantBackups {
         }
         found.len().checked_sub(1)
     }
+}
+
+/// The name or number of a backup in what the operator has typed, which may be a path.
+pub(super) fn backup_in(text: &str) -> &str {
+    text.trim().rsplit('/').next().unwrap_or_default().trim_end_matches(SNAPSHOT)
 }
 
 /// Whether this is the directory of the owner's scheduled backups.

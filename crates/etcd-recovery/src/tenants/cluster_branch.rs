@@ -13,6 +13,7 @@ use kontiki_store::tenants::{ClusterBranch, Host, SavedSettings};
 use super::member::Member;
 use super::settings::{NO_BRANCH, SettingsDirectory};
 use crate::error::BackupError;
+use crate::legacy::tokens::Found;
 use crate::names::{Branch, RepositoryName};
 use crate::repository::Repository;
 
@@ -84,8 +85,8 @@ impl<'c> Cluster<'c> {
         let files = settings.files()?;
         // After this, the member knows the token of every listed file that this cluster has written.
         self.member.process().wait(self.host.catch_up())??;
-        if files.is_foreign(&self.host.backup_tokens(Host::SETTINGS_ID))
-            || settings.heads().ownership(&self.catalog())? == Ownership::Foreign
+        if settings.heads().ownership(&self.catalog())? == Ownership::Foreign
+            || Found::in_settings(&files).has_foreign(&self.host.backup_tokens(Host::SETTINGS_ID))
         {
             return Ok(true);
         }

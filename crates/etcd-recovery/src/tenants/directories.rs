@@ -3,7 +3,7 @@
 //! A directory belongs to one branch of one cluster lineage, which is the one that has the cluster's
 //! [settings](super::settings). After a forced recovery, or when the settings show that the cluster has a copy, every tenant
 //! therefore moves to a new directory, dormant or not. A tenant also moves if its directory has heads that it does not descend
-//! from, or a backup or a claim with a [token](BackupTokens) that its cluster has not issued.
+//! from, or files of a copy that [has no timelines](crate::legacy::tokens).
 
 use std::sync::Arc;
 
@@ -15,16 +15,13 @@ use kontiki_store::tenants::{BackupToken, BackupTokens, ClusterBranch, Host, Rec
 use super::cluster_branch::{self, Catalog, Cluster};
 use super::member::Member;
 use super::settings::SettingsDirectory;
-use crate::claim::Claim;
 use crate::error::BackupError;
+use crate::legacy::tokens::{self, Found};
 use crate::names::{Branch, RepositoryName};
 use crate::past::{Fit, Past};
-use crate::repository::{Backups, RECEIPT, Repository};
-use crate::save;
+use crate::repository::{RECEIPT, Repository};
 use crate::shared::{BackupState, ChangeLog, ClusterCheck};
 
-/// Bounds the search for a token, which the backups of release 0.1.2 lack altogether.
-const RECEIPTS_READ_MAX: usize = 3;
 /// Two moves choose the same number once in this many times. The numbers then last for about 8,000 moves of a tenant.
 const SKIPPED_BRANCHES_MAX: u32 = 1 << 20;
 
@@ -45,12 +42,6 @@ fn branch_number_from(lowest: u32, random: u64) -> u32 {
     lowest.saturating_add(skipped)
 }
 
-/// The token of the newest backup that has a readable one. A corrupt receipt must not stop the backups.
-fn newest_token(repository: &Repository, backups: &Backups) -> Option<BackupToken> {
-    let scheduled = backups.good.iter().rev().filter(|backup| backup.name.timeline.is_some());
-    scheduled.take(RECEIPTS_READ_MAX).find_map(|backup| save::token(repository, &backup.name).ok().flatten())
-}
-
 /// The directories of one tenant.
 pub struct Directories<'s> {
     pub member: &'s dyn Member,
@@ -61,8 +52,8 @@ pub struct Directories<'s> {
 /// Where the next files go.
 pub struct Selected {
     pub repository: Repository,
-    /// The token for them, unless the tenant directory accepts no writes.
-    pub token: Result<BackupToken, TenantError>,
+    /// If they [need a token](tokens::is_needed), the result of committing one.
+    pub token: Option<Result<BackupToken, TenantError>>,
     /// The files that are there. `None` in a new branch.
     pub past: Option<Past>,
 }
@@ -131,12 +122,7 @@ impl Directories<'_> {
         self.cluster_branch().is_some_and(|own| !self.tokens().belongs_to(own))
     }
 
-    /// Whether another copy of the cluster has written the newest of these backups.
-    pub fn has_foreign_backup(&self, repository: &Repository, backups: &Backups) -> bool {
-        newest_token(repository, backups).is_some_and(|token| self.tokens().is_foreign(token))
-    }
-
-    /// Chooses the directory for the next files, and commits that choice together with a new token. Returns `None` if
+    /// Chooses the directory for the next files, and commits that choice if it is new. Returns `None` if
     /// the cluster is moving to a new branch, or another of its writers has just moved the tenant. The member must have
     /// finished its [comparison](super::comparison).
     pub fn select(&self, state: &BackupState) -> Result<Option<Selected>, BackupError> {
@@ -146,8 +132,8 @@ impl Directories<'_> {
         let cluster = own.branch;
         let repository = self.current();
         let backups = repository.backups()?;
-        let mut found = Claim::tokens(&repository)?;
-        found.extend(newest_token(&repository, &backups));
+        let claims = Found::in_claims(&repository)?;
+        let newest = Found::in_newest_backup(&repository, &backups);
         // After this, the member knows the token of every listed file that this cluster has written.
         if own.is_lost()? {
             return own.leave().map(|()| None);
@@ -156,12 +142,16 @@ impl Directories<'_> {
         if self.cluster_branch() != Some(cluster) || branch_name(id, tokens.branch) != repository.name {
             return Ok(None);
         }
-        if !self.is_of_other_branch() && !found.into_iter().any(|token| tokens.is_foreign(token)) {
+        if !self.is_of_other_branch() && !claims.has_foreign(&tokens) && !newest.has_foreign(&tokens) {
             let mut receipts = backups.good.iter().rev().map(|backup| repository.backup_path(&backup.name, RECEIPT));
             repository.destination.check_key(&mut receipts)?;
             let past = Past::of(state, &repository)?;
             if past.fit != Fit::Diverged {
-                let token = process.wait(self.host.issue_backup_token(id, tokens.branch, Some(cluster)))?;
+                let token = if tokens.cluster.is_none() || tokens::is_needed(state, &repository, &claims)? {
+                    Some(process.wait(self.host.issue_backup_token(id, tokens.branch, Some(cluster)))?)
+                } else {
+                    None
+                };
                 let is_current = self.current().name == repository.name;
                 return Ok(is_current.then_some(Selected { repository, token, past: Some(past) }));
             }
@@ -185,34 +175,6 @@ impl Directories<'_> {
                  continuing in a new backup directory"
             );
         }
-        Ok(Some(Selected { repository: chosen, token: Ok(token), past: None }))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used)]
-
-    use kontiki_backups::destination::Memory;
-
-    use super::*;
-    use crate::names::{BackupName, Timeline};
-    use crate::repository::SNAPSHOT;
-
-    #[test]
-    fn receipts_that_are_corrupt_or_cannot_be_read_are_passed_over() {
-        let destination: Arc<dyn Destination> = Arc::new(Memory::default());
-        let name = RepositoryName { cluster: 1, branch: Some(Branch { lineage: 1, number: 1 }) };
-        let repository = Repository::new(&destination, name);
-        for (number, receipt) in [(1, r#"{"token":{"serial":1,"nonce":7}}"#), (2, "corrupt"), (3, "{}")] {
-            let timeline = Some(Timeline { founder: 1, random: 0 });
-            let backup = BackupName { number, time: 0, revision: 1, member: 1, timeline };
-            for extension in [SNAPSHOT, RECEIPT] {
-                destination.write(&repository.backup_path(&backup, extension), receipt.as_bytes()).unwrap();
-            }
-        }
-        let backups = repository.backups().unwrap();
-        destination.remove(&repository.backup_path(&backups.good[2].name, RECEIPT)).unwrap();
-        assert_eq!(newest_token(&repository, &backups), Some(BackupToken { serial: 1, nonce: 7 }));
+        Ok(Some(Selected { repository: chosen, token: Some(Ok(token)), past: None }))
     }
 }

@@ -14,6 +14,7 @@ use kontiki_store::tenants::{ClusterBranch, SavedSettings, SavedTenant, Settings
 use super::directories::{branch_name, directory};
 use super::settings::{NO_BRANCH, SettingsDirectory, SettingsFiles, SettingsName};
 use crate::error::BackupError;
+use crate::legacy::tokens::Found;
 use crate::names::{Branch, RepositoryName};
 use crate::repository::Repository;
 
@@ -74,7 +75,7 @@ impl ManualSettings {
             // A file with a later token is this cluster's if its heads say so: the members may have saved it meanwhile.
             let is_own = match directory.heads().ownership(history)? {
                 Ownership::Own => true,
-                Ownership::Unrecorded => !files.is_foreign(&backup.tokens),
+                Ownership::Unrecorded => !Found::in_settings(&files).has_foreign(&backup.tokens),
                 Ownership::Foreign => false,
             };
             let has_same_default =

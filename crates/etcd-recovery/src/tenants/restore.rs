@@ -14,7 +14,7 @@ use kontiki_store::tenants::{RestoredSettings, lineage, replay_snapshot};
 use kontiki_store::{SnapshotError, SnapshotFile, SnapshotStream};
 use kontiki_world::Disk;
 
-use super::choice::{ChoiceError, Owner, TenantBackups, writes_to};
+use super::choice::{ChoiceError, Owner, TenantBackups, backup_in, writes_to};
 use super::directories::branch_name;
 use super::manual::directories_of_others;
 use super::manual_sets::ManualSets;
@@ -442,7 +442,7 @@ impl TenantPlan {
             && named.is_none()
             && target.is_some()
             && point.has_changes()
-            && listed.claims(point.repository.name).any(|token| tokens.is_foreign(token))
+            && listed.has_foreign_claim(point.repository.name, tokens)
         {
             return Err(RestoreError::ChangesOfCopy { directory: point.repository.show(), backup: backup.name });
         }
@@ -453,12 +453,13 @@ impl TenantPlan {
         Ok(TenantPlan { point, settings, deleted_ms: tenant.and_then(|tenant| tenant.deleted_ms), unreadable })
     }
 
-    /// The places from which the owner must descend before these files count as its own. Its tokens do not prove that: a cluster
-    /// that has been copied goes on writing under a claim that the copy knows too. Get the owner's history afterwards.
+    /// The places from which the owner must descend before these files count as its own. There are none if the operator has given
+    /// the backup's full name. Get the owner's history afterwards.
     pub fn places_to_confirm(&self, request: &Request<'_>) -> Result<Vec<Place>, BackupError> {
         let repository = &self.point.repository;
         let is_taken_for_own = request.owner.is_some_and(|owner| writes_to(owner, repository));
-        if !is_taken_for_own || request.backup.is_some() {
+        let is_named = request.backup.is_some_and(|text| backup_in(text) == self.point.chain.base.name.to_string());
+        if !is_taken_for_own || is_named {
             return Ok(Vec::new());
         }
         Ok(repository.heads().last_places()?)

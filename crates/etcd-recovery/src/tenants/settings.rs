@@ -10,7 +10,7 @@ use kontiki_backups::destination::{Destination, PART, Subdirectory};
 use kontiki_backups::heads::Heads;
 use kontiki_backups::time;
 use kontiki_code_size::ColdSort;
-use kontiki_store::tenants::{BackupToken, BackupTokens, ClusterBranch, check_name};
+use kontiki_store::tenants::{BackupToken, ClusterBranch, check_name};
 pub use kontiki_store::tenants::{SavedSettings, SavedTenant};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -64,13 +64,6 @@ pub struct SettingsFiles {
     pub unfinished: Vec<SettingsName>,
     /// The branches of the default tenant to which the same cluster has written at this destination.
     pub default_branches: Vec<u32>,
-}
-
-impl SettingsFiles {
-    /// Whether another cluster than the one with these tokens has written the newest file.
-    pub fn is_foreign(&self, tokens: &BackupTokens) -> bool {
-        self.whole.last().is_some_and(|file| tokens.is_foreign(file.token))
-    }
 }
 
 /// The directory with the settings of one cluster lineage.

@@ -155,7 +155,7 @@ fn is_saved(member: &dyn Member, host: &Host, cluster: (u64, u64), written: Opti
     if written.cluster != cluster || member.process().now().saturating_sub(written.at) >= trusted_for {
         return false;
     }
-    // Most changes of the tenant directory are new backup tokens, which are not settings.
+    // Some changes of the tenant directory, such as the serial numbers of these files, are not settings.
     let revision = *host.changes().borrow();
     std::mem::replace(&mut written.revision, revision) == revision
         || cluster_branch::settings(host, cluster.1) == written.settings

@@ -141,10 +141,33 @@ async fn a_restored_cluster_begins_one_branch_for_each_tenant() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_tenant_with_timelines_keeps_one_token_for_copies_that_have_none() {
+    let directory = tempfile::tempdir().unwrap();
+    let destination = directory.path();
+    let mut site = Site::start(1, &[&format!("--backup-to={}", destination.display()), OFTEN]).await;
+    site.told("tenant create shop");
+    let mut issued = Vec::new();
+    for value in ["first", "second", "third"] {
+        site.insists(&format!("ctl --tenant shop put key {value}"));
+        until_saved(&site, destination, "shop");
+        issued.push(site.json("tenant show shop")["backup_tokens"]["issued"].clone());
+        assert!(site.cluster.terminate(0).await.success());
+        site.cluster.start_all().await;
+    }
+    assert_eq!(issued[1], issued[2]);
+
+    let branch = std::fs::read_dir(destination.join("tenants/shop")).unwrap().next().unwrap().unwrap().path();
+    let claims: Vec<_> = std::fs::read_dir(branch.join("claims")).unwrap().map(|it| it.unwrap().file_name()).collect();
+    let nonces: Vec<_> = issued[2].as_array().unwrap().iter().map(|it| it["nonce"].as_u64().unwrap()).collect();
+    let is_own =
+        |claim: &std::ffi::OsString| nonces.iter().any(|it| claim.to_string_lossy().ends_with(&format!("{it:08x}")));
+    assert!(!claims.is_empty() && claims.iter().all(is_own), "{claims:?} {nonces:x?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_copy_does_not_take_the_originals_later_changes_for_its_own() {
     let directory = tempfile::tempdir().unwrap();
     let (destination, from) = (directory.path(), directory.path().display());
-    // Without further backups, the only token is that of the change log's claim, which both clusters know.
     let original = Site::start(1, &[&format!("--backup-to={from}"), "--backup-changes-interval=1s"]).await;
     original.told("tenant create shop");
     for value in ["first", "common"] {
@@ -162,6 +185,8 @@ async fn a_copy_does_not_take_the_originals_later_changes_for_its_own() {
     let restore = format!("tenant restore trial --from {from} --of shop --latest");
     copy.insists("ctl --tenant shop get key");
     copy.refuses(&restore, "--backup");
+    // A number does not say whose backup the operator means.
+    copy.refuses(&format!("{restore} --backup 1"), "cannot confirm");
     original.told(&format!("backup now --all --to {from}"));
     copy.refuses(&restore, "--backup");
     original.told(&restore);

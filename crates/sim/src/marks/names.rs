@@ -217,7 +217,7 @@ pub const ALL: &[(&str, &str)] = &[
     ("levels: adopted by a new member", "a member promised a level that was already committed"),
     ("levels: snapshot between releases", "a member received a snapshot from another release"),
     ("levels: newest reached", "at the end of a run, all members were at the level of the newest release"),
-    ("tenant restores: backup of a copy", "a copy of the cluster added a backup of a tenant"),
+    ("tenant restores: backup of a copy", "a copy without timelines added a backup of a tenant"),
     ("tenant restores: cluster cloned", "a copy of the cluster served tenants and wrote backups"),
     ("tenant restores: disks rolled back", "the tenants continued on older copies of the disks"),
     ("tenant restores: lost members returned", "the members that a forced recovery had left behind were started"),

@@ -117,14 +117,11 @@ fn newest(destination: &Arc<dyn Destination>, member: &Host, tenant: &Record) ->
     }
 }
 
-/// Adds the backup that a copy of the cluster would write next: it repeats the newest one, with the copy's own token.
+/// Adds the backup that a copy with release 0.1.3 would finish: it repeats the newest one, with the copy's own token.
 pub fn write_as_copy(world: &mut World, member: &Host, tenant: &Record, nonce: u32) -> Option<()> {
     let destination = world.backups.as_ref()?.storage.inspect();
     let (repository, backup) = newest(&destination, member, tenant)?;
-    let token = BackupToken { serial: save::token(&repository, &backup.name).ok()??.serial + 1, nonce };
-    if !member.backup_tokens(tenant.id).is_foreign(token) {
-        return None;
-    }
+    let token = BackupToken { serial: u64::MAX, nonce };
     let header = *download(&repository, &backup).ok()?.header();
     let content = repository.destination.read_all(&repository.backup_path(&backup.name, SNAPSHOT)).ok()?;
     let snapshot = Snapshot {
