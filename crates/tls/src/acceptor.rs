@@ -13,6 +13,7 @@ use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
+use crate::barred::Barred;
 use crate::in_use::{self, CertificateInUse, WithCertificates};
 use crate::recheck::{Established, TrustWatch};
 use crate::reload::Reloading;
@@ -33,6 +34,7 @@ pub struct Acceptor {
     /// True if the same port also accepts connections without TLS.
     allows_plaintext: bool,
     objection: Option<Objection>,
+    barred: Option<Barred>,
 }
 
 /// Returns the reason if a verified certificate with this common name must be rejected.
@@ -121,6 +123,7 @@ impl Acceptor {
             shown,
             allows_plaintext: false,
             objection: None,
+            barred: None,
         })
     }
 
@@ -134,6 +137,16 @@ impl Acceptor {
     #[must_use]
     pub fn rejecting(self, objection: impl Fn(&str) -> Option<String> + Send + Sync + 'static) -> Acceptor {
         Acceptor { objection: Some(Box::new(objection)), ..self }
+    }
+
+    /// Also rejects the certificates of the clients' CAs, if these are intermediate CAs below a trusted one. This is for Kontiki's
+    /// own crates, and may change.
+    ///
+    /// # Errors
+    /// If the file cannot be read.
+    #[doc(hidden)]
+    pub fn barring_clients(self, ca_file: PathBuf) -> Result<Acceptor, TlsError> {
+        Ok(Acceptor { barred: Some(Barred::new(Role::Client.ca_flag(), ca_file)?), ..self })
     }
 
     /// True if the same port also accepts connections without TLS.
@@ -163,11 +176,15 @@ impl Acceptor {
     where
         IO: AsyncRead + AsyncWrite + Unpin,
     {
-        let handshake = timeout(limit, TlsAcceptor::from(self.config.get().config.clone()).accept(io));
+        let loaded = self.config.get();
+        let handshake = timeout(limit, TlsAcceptor::from(loaded.config.clone()).accept(io));
         let (result, reason) = with_reason(handshake).await;
         let result = result.map_err(|_| HandshakeError::Timeout(limit))?;
         let stream = result.map_err(|error| HandshakeError::of(error, reason, Some(&self.shown)))?;
         let (_, connection) = stream.get_ref();
+        if let Some((barred, trust)) = self.barred.as_ref().zip(loaded.trust.as_ref()) {
+            barred.check(trust, connection.peer_certificates().unwrap_or_default()).map_err(HandshakeError::Failed)?;
+        }
         let http2 = connection.alpn_protocol() == Some(b"h2");
         let shown = connection.peer_certificates().and_then(<[_]>::first).filter(|_| self.identifies);
         let common_name = shown.and_then(|certificate| Certificate::read(certificate).ok()?.common_name());

@@ -17,6 +17,7 @@ mod absent;
 #[cfg(feature = "rustls")]
 mod acceptor;
 #[cfg(feature = "rustls")]
+mod barred;
 mod ciphers;
 #[cfg(feature = "rustls")]
 mod client_stream;
@@ -92,7 +93,7 @@ pub use role::Role;
 #[cfg(feature = "rustls")]
 pub use self_signed::self_signed;
 #[cfg(feature = "rustls")]
-pub use shared_authority::{authority_without_root, shared_authority};
+pub use shared_authority::shared_authority;
 #[cfg(feature = "rustls")]
 pub use socket::TlsSocket;
 pub use usage::TlsUsage;

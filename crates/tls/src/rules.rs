@@ -99,6 +99,16 @@ impl Trust {
         self.check(&certificate, others, purpose, None)
     }
 
+    /// The public keys of the CAs between a client's certificate and a trusted CA. `None` if no chain leads there.
+    pub(crate) fn intermediate_keys(&self, presented: &[CertificateDer<'_>]) -> Option<Vec<Vec<u8>>> {
+        let (first, others) = presented.split_first()?;
+        let others: Vec<_> = others.iter().filter_map(|other| Certificate::read(other).ok()).collect();
+        let mut chain =
+            self.authorities.verify_at(Certificate::read(first).ok()?, &others, Purpose::Client, None).ok()?;
+        chain.pop();
+        Some(chain.iter().skip(1).map(|authority| authority.key.bits.to_vec()).collect())
+    }
+
     fn check(
         &self,
         certificate: &Certificate<'_>,

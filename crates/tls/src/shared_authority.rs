@@ -22,20 +22,6 @@ pub fn shared_authority(client: &TlsFiles, peer: &TlsFiles) -> Option<String> {
     parse(&of_clients).iter().find_map(|authority| root_of(authority, &intermediates, &roots, keys::algorithms().all))
 }
 
-/// The name of a client CA whose root is in none of the member's files. A peer CA may be that root.
-#[doc(hidden)]
-#[must_use]
-pub fn authority_without_root(client: &TlsFiles, peer: &TlsFiles) -> Option<String> {
-    let of_clients = read(&[&client.trusted_ca_file]);
-    let others = possible_issuers(client, peer);
-    let intermediates = parse(&others);
-    let mut roots = parse(&others);
-    roots.retain(|certificate| certificate.subject == certificate.issuer);
-    let has_no_root =
-        |authority: &Certificate<'_>| root_of(authority, &intermediates, &roots, keys::algorithms().all).is_none();
-    parse(&of_clients).into_iter().find(has_no_root).map(|authority| authority.name())
-}
-
 fn possible_issuers(client: &TlsFiles, peer: &TlsFiles) -> Vec<CertificateDer<'static>> {
     read(&[&client.trusted_ca_file, &client.cert_file, &client.client_cert_file, &peer.cert_file])
 }

@@ -1,11 +1,12 @@
 //! The flags `--admin-cert-cn` and `--require-tenant`, and what strict identity mode needs from the TLS flags.
 
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 
 use kontiki_cli::url::Url;
 use kontiki_cli::{ConfigError, value_error};
 use kontiki_server::is_tenant_certificate;
-use kontiki_tls::{TlsFiles, authority_without_root, shared_authority};
+use kontiki_tls::{TlsFiles, shared_authority};
 
 use crate::flags::Settings;
 
@@ -90,13 +91,13 @@ impl IdentitySettings {
                 ),
             ));
         }
-        if let Some(ca) = authority_without_root(client, peer) {
-            warnings.push(format!(
-                "cannot check whether the peer CA has issued the client CA {ca}, because its chain is incomplete. \
-                 If it has, any client can connect to the peer port: list the members in --peer-cert-allowed-cn or \
-                 --peer-cert-allowed-hostname"
-            ));
-        }
         Ok(())
+    }
+
+    /// The CAs whose certificates the peer port rejects. The member's files may lack the links between those and the peer CA,
+    /// which a client could supply.
+    pub fn barred_from_peers(&self, client: &TlsFiles, peer: &TlsFiles) -> Option<PathBuf> {
+        let lists_members = !peer.allowed_cn.is_empty() || !peer.allowed_hostname.is_empty();
+        client.trusted_ca_file.clone().filter(|_| !self.administrators.is_empty() && !lists_members)
     }
 }

@@ -117,8 +117,13 @@ fn peer_listeners(
     tls: &TlsFiles,
     failure: &mut Option<ConfigError>,
 ) -> Result<Vec<PeerListener>, ConfigError> {
-    let acceptor =
-        shared(&config.listen_peer, || Ok(Acceptor::new(Role::Peer, tls.clone())?.rejecting(peer_objection)))?;
+    let acceptor = shared(&config.listen_peer, || {
+        let acceptor = Acceptor::new(Role::Peer, tls.clone())?.rejecting(peer_objection);
+        match config.identity.barred_from_peers(&config.client_tls, tls) {
+            Some(ca_file) => acceptor.barring_clients(ca_file),
+            None => Ok(acceptor),
+        }
+    })?;
     // Once there is data, only the data knows whether there are other members.
     let may_be_alone = config.has_data() || config.initial_cluster.len() == 1 && config.discovery.is_none();
     let mut listeners = Vec::new();

@@ -296,12 +296,40 @@ fn strict_mode_refuses_a_client_ca_below_the_peer_ca() {
     }
     let (status, _, error) = check(&Authority::new("root").pem);
     assert!(status.success(), "an unrelated CA may have the same name: {error}");
-    let warns = |client_ca: &str| {
-        let (_, out, error) = check(client_ca);
-        (out + &error).contains("its chain is incomplete")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_peer_port_rejects_a_client_that_supplies_the_links_to_the_peer_ca() {
+    let mut secured = Secured::prepare(1, &[STRICT]);
+    let url = share_ca_with_peers(&mut secured);
+    let root = Authority::new("root");
+    let middle = root.intermediate("middle");
+    let clients = middle.intermediate("clients");
+    let directory = secured.site.cluster.directory().to_owned();
+    let issue = |authority: &Authority, name: &str, links: &[&str]| {
+        authority.issue_as(name, "127.0.0.1", &directory.join(name));
+        let file = directory.join(format!("{name}.crt"));
+        std::fs::write(&file, std::fs::read_to_string(&file).unwrap() + &links.concat()).unwrap();
     };
-    assert!(warns(&lowest.pem));
-    assert!(!warns(&Authority::new("other").pem));
+    issue(&root, "peer", &[]);
+    issue(&middle, "other-peer", &[&middle.pem]);
+    issue(&clients, "customer", &[&clients.pem, &middle.pem]);
+    let own_ca = std::fs::read_to_string(secured.file("ca.crt")).unwrap();
+    std::fs::write(secured.file("ca.crt"), own_ca + &clients.pem).unwrap();
+    std::fs::write(secured.file("root.crt"), &root.pem).unwrap();
+    for (flag, file) in [("trusted-ca", "root.crt"), ("cert", "peer.crt"), ("key", "peer.key")] {
+        let flag = format!("--peer-{flag}-file={}", secured.file(file));
+        secured.site.cluster.add_flag(0, flag);
+    }
+    secured.start_all();
+
+    let is_accepted = async |file: &str| {
+        let mut files = secured.connector_files(file);
+        files.ca_file = Some(secured.file("root.crt").into());
+        kontiki_transport::ask(&url, Some(&Connector::for_command_line(files).unwrap()), PATIENCE).await.is_ok()
+    };
+    assert!(is_accepted("other-peer").await);
+    assert!(!is_accepted("customer").await);
 }
 
 #[test]
