@@ -17,6 +17,8 @@ use super::{fence, mirror, scope};
 const CLAIM_PREFIX: &str = "kontiki-fence-";
 /// The time for a standby that has seen our claim to withdraw its own.
 const RIVAL_GIVES_UP: Duration = Duration::from_secs(2);
+/// Two standbys that give up claim the prefix again after a random part of this time, so that one of them is first.
+const STAGGER_MS_MAX: u64 = 1_000;
 
 fn hexadecimal(prefix: &[u8]) -> String {
     prefix.iter().map(|byte| format!("{byte:02x}")).collect()
@@ -130,17 +132,16 @@ pub(super) async fn withdraw<R: Remote>(pair: &Pair<R>, record: &Record) -> Resu
 
 /// Grants the permissions again unless another standby claims them, and withdraws the claims.
 pub(super) async fn lift<R: Remote>(pair: &Pair<R>, record: &Record) -> Result<(), StandbyError> {
-    if !claims(pair, record).await?.foreign.is_empty() {
+    while !claims(pair, record).await?.foreign.is_empty() {
         // First, so that two standbys that give up do not wait for each other.
         withdraw(pair, record).await?;
-        pair.sleep(RIVAL_GIVES_UP).await;
-        if claims(pair, record).await?.foreign.is_empty() {
-            change(pair, AuthCommand::RoleAdd { name: claim_of(record) }).await?;
-        }
+        pair.sleep(RIVAL_GIVES_UP + Duration::from_millis(pair.new_epoch() % STAGGER_MS_MAX)).await;
+        // Only a standby without a claim leaves the prefix to another one. So they cannot both do that.
         if let Some(role) = claims(pair, record).await?.foreign.first() {
             pair.warn(format!("the prefix stays fenced, because another standby claims it with the role {role:?}"));
-            return withdraw(pair, record).await;
+            return Ok(());
         }
+        change(pair, AuthCommand::RoleAdd { name: claim_of(record) }).await?;
     }
     // Until the claim is gone, no other standby revokes what this grants.
     for (role, permission) in permissions(&record.prefix, own_accounts(pair).await?) {

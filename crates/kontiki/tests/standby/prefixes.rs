@@ -143,7 +143,7 @@ async fn only_one_standby_takes_over_a_prefix_even_if_the_other_is_copied_after_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_two_simultaneous_cutovers_of_a_prefix_at_most_one_succeeds() {
+async fn of_two_simultaneous_cutovers_of_a_prefix_one_store_remains_writable() {
     let (first, second) = (Cluster::start(1, &[]).await, Cluster::start(1, &[]).await);
     let (source, _) = shared(&first);
     let into = |tenant| Replication::new(&source, &Store::of(&second).new_tenant(tenant, "").as_user("root:secret"));
@@ -156,9 +156,7 @@ async fn of_two_simultaneous_cutovers_of_a_prefix_at_most_one_succeeds() {
     let stores = [&source, &both[0].standby, &both[1].standby];
     let is_writable = |store: &&Store| attempt(&store.as_user("a:word").command("ctl put /a/key 2")).is_ok();
     let writable = stores.into_iter().filter(is_writable).count();
-    // If both give up at the same moment, each may leave the permissions to the other, and must say so.
-    let have_warned = results.iter().all(|result| result.as_ref().is_err_and(|said| said.contains("stays fenced")));
-    assert!(writable == 1 || writable == 0 && have_warned, "{writable}: {results:?}");
+    assert_eq!(writable, 1, "{results:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
