@@ -82,3 +82,8 @@ pub const OWN_MARKER_IGNORED: u8 = 190;
 ///
 /// Caught by `the_model_finds_each_planted_bug`.
 pub const SEEDED_ETCD_IGNORED: u8 = 191;
+
+/// What a `--switch` command has started goes on running after its cutover has been aborted.
+///
+/// Caught by `the_model_finds_each_planted_bug`.
+pub const SWITCH_OUTLIVES_ABORT: u8 = 192;

@@ -60,8 +60,7 @@ pub async fn run(args: &PromoteArgs) -> Result<(), Failure> {
         promoted = cutover::promote(&pair, terms, switch) => promoted,
         () = asked_to_end() => return Err(Failure::interrupted("interrupted").advising(Some(UNFINISHED.to_owned()))),
     };
-    // After an abort, nothing of the switch may run beside or after --switch-back.
-    let is_aborted = matches!(promoted, Err(Failed { aftermath: Aftermath::Aborted { .. } | Aftermath::Stuck(_), .. }));
+    let is_aborted = promoted.as_ref().is_err_and(Failed::ends_switch);
     if let Some(hook) = switched.take().filter(|_| !is_aborted) {
         hook.release().await;
     }

@@ -25,6 +25,7 @@ use super::pair::{Pair, check_peer};
 use super::reads::Ask;
 use super::remote::{Activity, Remote};
 use super::{etcd, fence, prefix_fence, seal};
+use crate::bug::{self, planted};
 
 /// How long a step that does not keep clients waiting is repeated.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -85,6 +86,15 @@ pub enum Aftermath {
 pub struct Failed {
     pub error: StandbyError,
     pub aftermath: Aftermath,
+}
+
+impl Failed {
+    /// Whether the caller must end everything that the switch has started, before it moves the clients back.
+    #[must_use]
+    pub fn ends_switch(&self) -> bool {
+        matches!(self.aftermath, Aftermath::Aborted { .. } | Aftermath::Stuck(_))
+            && !planted(bug::SWITCH_OUTLIVES_ABORT)
+    }
 }
 
 /// Checks, fences the source, drains, verifies and promotes, or continues an earlier attempt to do so. `switch` moves the

@@ -56,8 +56,12 @@ pub enum Question {
     Snapshot,
     IsStopped,
     SignOfLife,
-    /// The operator's `--switch` has run.
+    /// The operator's `--switch` has run. If this is delayed, the switch times out, and a process that it has started acts later.
     Switched,
+    /// Those processes have been killed.
+    SwitchEnded,
+    /// `--switch-back` has run.
+    SwitchedBack,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -79,6 +83,11 @@ impl Call {
     /// True for a request that carries an epoch. etcd's API has no way to make its other writes harmless if they arrive late.
     pub fn has_epoch(&self) -> bool {
         matches!(self.question, Question::Write(Command::Alarm { .. }) | Question::Standby(_)) && self.is_write()
+    }
+
+    /// True for what happens on the command's own machine.
+    pub fn is_local(&self) -> bool {
+        matches!(self.question, Question::Switched | Question::SwitchEnded | Question::SwitchedBack)
     }
 
     pub fn is_promotion(&self) -> bool {

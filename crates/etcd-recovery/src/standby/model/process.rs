@@ -16,8 +16,8 @@ use kontiki_store::LeaseTimeToLive;
 use kontiki_world::{Clock, Entropy, Sleep};
 
 use super::calls::{Answer, Call, Invocation, Question, Reply, Site, Verb};
-use crate::standby::cutover::{self, Forced, Terms};
-use crate::standby::error::StandbyError;
+use crate::standby::cutover::{self, Aftermath, Forced, Terms};
+use crate::standby::error::{HookError, StandbyError};
 use crate::standby::etcd::ForcedEtcd;
 use crate::standby::follow::{FollowOptions, follow};
 use crate::standby::pair::Pair;
@@ -260,8 +260,8 @@ async fn execute(verb: Verb, source: ModelRemote, standby: ModelRemote, first_ep
     let entropy = Arc::new(Counter(AtomicU64::new(first_epoch)));
     let pair = Pair::connect(source, standby, Arc::new(clock.clone()), entropy, Box::new(drop)).await?;
     let switch = async || {
-        pair.source.is_true(Question::Switched).await;
-        Ok(())
+        let has_finished = pair.source.is_true(Question::Switched).await;
+        if has_finished { Ok(()) } else { Err(HookError::TimedOut(TERMS.timeout)) }
     };
     let options = FollowOptions {
         prefix: Bytes::new(),
@@ -273,7 +273,14 @@ async fn execute(verb: Verb, source: ModelRemote, standby: ModelRemote, first_ep
     match verb {
         Verb::Follow => Box::pin(follow(&pair, &options, clock.sleep_until(FOLLOWER_STOPS))).await.map(drop),
         Verb::Promote => {
-            Box::pin(cutover::promote(&pair, TERMS, switch)).await.map(drop).map_err(|failed| failed.error)
+            let Err(failed) = Box::pin(cutover::promote(&pair, TERMS, switch)).await else { return Ok(()) };
+            if failed.ends_switch() {
+                pair.source.is_true(Question::SwitchEnded).await;
+            }
+            if failed.aftermath == (Aftermath::Aborted { after_switch: true }) {
+                pair.source.is_true(Question::SwitchedBack).await;
+            }
+            Err(failed.error)
         }
         Verb::Abort | Verb::Force => cutover::abort(&pair).await.map(drop),
     }

@@ -179,6 +179,7 @@ fn the_model_finds_each_planted_bug() {
         (bug::SOURCE_NOT_SEALED, second_site(), Violation::TwoPrimaries),
         (bug::REBUILT_SOURCE_FOLLOWED, second_site(), Violation::HistoryReplaced),
         (bug::FENCE_TRUSTED, migration(), Violation::WriteLost),
+        (bug::SWITCH_OUTLIVES_ABORT, migration(), Violation::SwitchedAfterAbort),
         (bug::EXPORT_NOT_MARKED, stale_standby(), Violation::TwoPrimaries),
         (bug::SEEDED_ETCD_IGNORED, seeded_etcd(), Violation::DeadEnd),
         (bug::OWN_MARKER_IGNORED, detached_etcd(), Violation::TwoPrimaries),

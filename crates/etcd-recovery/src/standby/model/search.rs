@@ -177,7 +177,7 @@ impl Search {
         if let (Some(command), Some(call)) = (running, &call) {
             // A store that fails earlier makes no difference until it is called. An etcd that is stopped cannot be asked
             // whether its fence has been lifted just before.
-            if world[call.site].reach == Reach::Up && call.question != Question::Switched {
+            if world[call.site].reach == Reach::Up && !call.is_local() {
                 events.push(Event::Fail(call.site, Reach::Partitioned));
                 if call.site == Site::Etcd && !command.has_met_tampering {
                     events.push(Event::Fail(call.site, Reach::Stopped));
@@ -188,7 +188,8 @@ impl Search {
             }
             // The fence of a follower that stops belongs to no cutover, so its epoch is not checked.
             let is_idle_fence = command.invocation.verb == Verb::Follow && call.raises_fence();
-            if call.has_epoch() && !is_idle_fence && state.delayed.is_none() {
+            let may_be_late = call.has_epoch() && !is_idle_fence || call.question == Question::Switched;
+            if may_be_late && state.delayed.is_none() {
                 events.push(Event::Delay);
             }
         }
@@ -257,6 +258,12 @@ impl Search {
             }
             None => world.answer(&call),
         };
+        let has_late_switch = state.delayed.and_then(|run| self.call_of(run)).is_some_and(|late| late.is_local());
+        match call.question {
+            Question::SwitchEnded if has_late_switch => state.delayed = None,
+            Question::SwitchedBack if has_late_switch => world.violate(Violation::SwitchedAfterAbort),
+            _ => {}
+        }
         command.has_switched |= call.question == Question::Switched;
         command.run = self.runs.lock().resume(command.run, answer);
         if self.call_of(command.run).is_none() {

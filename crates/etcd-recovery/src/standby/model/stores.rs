@@ -140,7 +140,7 @@ impl Store {
     pub fn answer(&mut self, question: &Question) -> Answer {
         let fact = |is_true| Answer::Reply(Reply::Fact(is_true));
         match question {
-            Question::Switched => fact(true),
+            Question::Switched | Question::SwitchEnded | Question::SwitchedBack => fact(true),
             Question::IsStopped => fact(self.reach == Reach::Stopped),
             Question::SignOfLife => fact(self.reach == Reach::Up && self.check_readable().is_ok()),
             _ if self.reach == Reach::Stopped => Answer::Refused,
@@ -177,7 +177,11 @@ impl Store {
             Question::Snapshot => {
                 Reply::Snapshot { compacted: self.compacted, versions: self.versions.iter().map(key_value).collect() }
             }
-            Question::Switched | Question::IsStopped | Question::SignOfLife => unreachable!("these are no requests"),
+            Question::Switched
+            | Question::SwitchEnded
+            | Question::SwitchedBack
+            | Question::IsStopped
+            | Question::SignOfLife => unreachable!("these are no requests"),
         })
     }
 

@@ -21,6 +21,8 @@ pub enum Violation {
     PrimaryFenced,
     /// A proxy would move its clients to a store that has been replaced, and would accept their writes.
     ClientsMisrouted,
+    /// The clients have been moved back to the source, while a switch can still move them to the read-only standby.
+    SwitchedAfterAbort,
     /// With all stores up, no commands without `--force` lead to exactly one primary.
     DeadEnd,
 }
