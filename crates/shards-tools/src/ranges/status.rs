@@ -74,7 +74,9 @@ fn summary(status: &ClusterStatus, verdict: &ClusterHealth) -> String {
 pub async fn stores(cluster: &Cluster) -> Answer {
     // The stores are listed also while placement has no majority.
     let policy = tokio::time::timeout(POLICY_TIMEOUT, cluster.client.policy()).await;
-    let policy = policy.ok().and_then(Result::ok).unwrap_or_else(|| {
+    let policy = policy.ok().and_then(Result::ok);
+    let is_current = policy.is_some();
+    let policy = policy.unwrap_or_else(|| {
         eprintln!("The placement service is not responding, so this list has no labels and may be out of date.");
         Policy::default()
     });
@@ -87,7 +89,7 @@ pub async fn stores(cluster: &Cluster) -> Answer {
     };
     Answer::new(
         store_table(stores.iter(), &policy),
-        json!({ "stores": stores.iter().map(labelled).collect::<Value>() }),
+        json!({ "stores": stores.iter().map(labelled).collect::<Value>(), "current": is_current }),
     )
 }
 
@@ -128,7 +130,12 @@ pub async fn list(cluster: &Cluster, store: Option<StoreId>) -> Result<Answer, F
         Ok(_) | Err(_) => (cluster.status.clone(), cluster.client.ranges(Span::default()).await.map_err(failed)?),
     };
     ranges.retain(|range| store.is_none_or(|store| range.descriptor.has(store)));
-    Ok(of_ranges(&status, &ranges))
+    let is_current = status.placement.leader.is_some();
+    if !is_current {
+        eprintln!("The placement service has no leader, so this list may be out of date.");
+    }
+    let json = json!({ "ranges": range_json(&status, &ranges), "current": is_current });
+    Ok(Answer::new(range_table(&status, &ranges), json))
 }
 
 pub fn of_ranges(status: &ClusterStatus, ranges: &[RangeInfo]) -> Answer {
