@@ -49,6 +49,8 @@ pub struct Position {
     noted: u64,
     /// The newest files with notes.
     note_files: VecDeque<SegmentName>,
+    /// The last segment that it has written since the takeover.
+    last_segment: Option<SegmentName>,
 }
 
 /// Writes the change log of one store.
@@ -104,6 +106,11 @@ impl<'s> Recorder<'s> {
     pub fn at(shared: &'s BackupState, at: Position) -> Recorder<'s> {
         let now = shared.host.now();
         Recorder { shared, at, written: now, checked: now, lost: None, without_lineage: None }
+    }
+
+    /// The last segment that has been written since the takeover.
+    pub fn last_segment(&self) -> Option<SegmentName> {
+        self.at.last_segment
     }
 
     pub fn into_position(self) -> Position {
@@ -225,7 +232,9 @@ impl<'s> Recorder<'s> {
             return Ok(false);
         }
         let follows = self.shared.fingerprint(first.revision - 1)?;
-        self.at.saved = segment::write(&chosen.repository, chosen.timeline, follows, &records, notes)?.last;
+        let written = segment::write(&chosen.repository, chosen.timeline, follows, &records, notes)?;
+        self.at.saved = written.last;
+        self.at.last_segment = Some(written);
         self.shared.log.saved.store(self.at.saved, Relaxed);
         self.at.notes.clear();
         self.has_written();
@@ -377,6 +386,7 @@ impl<'s> Recorder<'s> {
             let _ = repository.destination.remove(path); // if it stays, it expires with the other changes
         }
         self.at.saved = chain.last();
+        self.at.last_segment = None;
         self.shared.log.saved.store(self.at.saved, Relaxed);
         self.at.noted = self.at.notes.iter().map(|note| note.index).max().unwrap_or(0);
         self.at.note_files = chain.notes.into_iter().collect();
@@ -393,6 +403,7 @@ impl<'s> Recorder<'s> {
         self.shared.log.saved.store(self.at.saved, Relaxed);
         self.at.notes.clear();
         self.at.note_files.clear();
+        self.at.last_segment = None;
         *self.shared.chosen() = Some(Chosen { duty, repository, claim, timeline });
         Ok(())
     }

@@ -29,7 +29,7 @@ pub struct Snapshot {
     pub timeline: Option<Timeline>,
     /// The fingerprint of its last revision, if that is known.
     pub last_change: Option<String>,
-    /// Below feature level 1, this identifies the cluster that takes a scheduled backup of a tenant.
+    /// For release 0.1.3, this identifies the cluster that takes a scheduled backup of a tenant.
     pub token: Option<BackupToken>,
 }
 

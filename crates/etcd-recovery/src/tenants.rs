@@ -20,7 +20,7 @@ use kontiki_store::tenants::{ClusterBranch, Host, Record, State};
 
 use crate::bug::{self, planted};
 use crate::error::BackupError;
-use crate::legacy::tokens::{self, Found};
+use crate::legacy::tokens::Found;
 use crate::names::BackupName;
 use crate::plan::Chain;
 use crate::repository::{Backup, Backups, Repository};
@@ -256,13 +256,13 @@ impl Subject for Tenant<'_> {
         let state = self.directories().state(open.store(), None);
         let Some(Selected { repository, token, past }) = self.directories().select(&state)? else { return Ok(None) };
         let token = match token {
-            Some(Ok(token)) => tokens::mark_backup(&state, &repository, token)?,
+            Some(Ok(token)) => Some(token),
             // Backups matter most when the members' disks are full, and the tenant directory accepts no writes then.
             Some(Err(error)) => {
                 tracing::debug!(%error, tenant = self.record.name, "cannot commit a backup token; continuing without");
                 None
             }
-            None => None,
+            None => Some(self.host.backup_tokens(id).last()),
         };
         // A destination that refuses deletions must still get new backups.
         let now = member.process().time_of_day_ms();

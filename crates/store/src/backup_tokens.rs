@@ -77,7 +77,9 @@ impl BackupTokens {
     }
 
     /// The newest token. Before the first one, its serial number is zero.
-    pub(crate) fn last(&self) -> BackupToken {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn last(&self) -> BackupToken {
         self.issued.last().copied().unwrap_or(BackupToken { serial: 0, nonce: 0 })
     }
 

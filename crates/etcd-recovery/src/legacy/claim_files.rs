@@ -67,7 +67,7 @@ impl Claim {
         format!("{}/claims/{self}", repository.name)
     }
 
-    fn all(repository: &Repository, scope: u64) -> Result<Vec<Claim>, BackupError> {
+    pub(super) fn all(repository: &Repository, scope: u64) -> Result<Vec<Claim>, BackupError> {
         Ok(Claim::list(repository)?.into_iter().filter(|claim| claim.scope == scope).collect())
     }
 

@@ -1,8 +1,8 @@
 //! Keeps a cluster's tenants apart from a copy that runs release 0.1.3, or is at feature level 0.
 //!
 //! Such a writer commits a [token](BackupTokens) before each backup and each claim, and stores it in the file. It leaves a
-//! directory that has a token which its cluster has not issued. A writer with timelines issues just one token per directory, for a
-//! claim that keeps those copies out. Its other files have none, so nothing here applies to them.
+//! directory that has a token which its cluster has not issued. A writer with timelines issues one token per directory, only to turn
+//! those copies away. It stores that token in a *marker*, which is a claim that competes with none, and repeats it in every backup.
 
 use kontiki_store::tenants::{BackupToken, BackupTokens};
 use serde_json::Value;
@@ -14,7 +14,9 @@ use crate::repository::{Backups, RECEIPT, Repository};
 use crate::shared::BackupState;
 use crate::tenants::settings::SettingsFiles;
 
-/// Bounds the search for a token, which most backups lack.
+/// No member has this ID, so no other claim has this scope.
+const MARKER_SCOPE: u64 = u64::MAX;
+/// Bounds the search for a token, which the backups of release 0.1.2 lack altogether.
 const RECEIPTS_READ_MAX: usize = 3;
 
 /// Tokens from the files of a directory. Get the cluster's own ones afterwards, so that they cover these.
@@ -60,28 +62,28 @@ fn of_backup(repository: &Repository, name: &BackupName) -> Result<Option<Backup
     Ok(receipt.get_mut("token").and_then(|token| serde_json::from_value(token.take()).ok()))
 }
 
-/// Whether a writer needs a token for its next file in a directory with these `claims`.
-pub fn is_needed(state: &BackupState, repository: &Repository, claims: &Found) -> Result<bool, BackupError> {
-    // Older claims may have tokens that a copy knows too. The first member that has signed a head has replaced them.
-    Ok(!state.store.has_timelines() || claims.0.is_empty() || repository.heads().last_writer()?.is_none())
+fn has_heads(state: &BackupState) -> bool {
+    state.store.timelines().place().is_some()
 }
 
-/// Writes a claim with this token.
-pub fn claim(state: &BackupState, repository: &Repository, token: BackupToken) -> Result<Claim, BackupError> {
-    let scope = if state.by_all { state.store.status().member_id } else { 0 };
-    Claim::with_token(repository, scope, token)
+/// Whether a writer needs a new token for its next file in this directory.
+pub fn is_needed(state: &BackupState, repository: &Repository) -> Result<bool, BackupError> {
+    Ok(!has_heads(state) || Claim::all(repository, MARKER_SCOPE)?.is_empty())
 }
 
-/// Marks a backup: returns the token for its receipt, or else writes the directory's only claim.
-pub fn mark_backup(
-    state: &BackupState,
-    repository: &Repository,
-    token: BackupToken,
-) -> Result<Option<BackupToken>, BackupError> {
-    if !state.store.has_timelines() {
-        return Ok(Some(token));
+/// Writes the marker if the writer has timelines. The token must be new, so that no copy without timelines knows it.
+pub fn mark(state: &BackupState, repository: &Repository, token: BackupToken) -> Result<(), BackupError> {
+    if has_heads(state) {
+        Claim::with_token(repository, MARKER_SCOPE, token)?;
     }
-    claim(state, repository, token).map(|_| None)
+    Ok(())
+}
+
+/// Displaces the change log's earlier writer. Returns the claim unless this writer goes by heads.
+pub fn claim(state: &BackupState, repository: &Repository, token: BackupToken) -> Result<Option<Claim>, BackupError> {
+    let scope = if state.by_all { state.store.status().member_id } else { 0 };
+    let claim = Claim::with_token(repository, scope, token)?;
+    Ok((!has_heads(state)).then_some(claim))
 }
 
 #[cfg(test)]

@@ -25,8 +25,8 @@ use crate::legacy::tokens;
 use crate::names::{RepositoryName, Timeline};
 use crate::past::{Fit, Past};
 use crate::recorder::{Position, Recorder};
-use crate::repository::Repository;
-use crate::shared::{BackupState, ChangeLog, Duty, TICK};
+use crate::repository::{Backup, Repository};
+use crate::shared::{BackupState, ChangeLog, Chosen, Duty, TICK};
 
 /// How often open tenants are looked at. The time of a change of users, roles or leases is late by at most this much.
 const ROUND: Duration = Duration::from_millis(50);
@@ -415,12 +415,32 @@ fn write(
     let must_take_over = std::mem::take(&mut followed.status.lock().must_take_over);
     // The directory changes with a new branch, and when the tenant is recovered under another name.
     let directory = directories.current().show();
-    if must_take_over || state.current().is_none_or(|chosen| chosen.repository.show() != directory) {
+    let based = followed.status.lock().based;
+    let continues = match state.current().filter(|chosen| !must_take_over && chosen.repository.show() == directory) {
+        Some(chosen) => has_predecessor(&chosen, recorder, based)?,
+        None => false,
+    };
+    if !continues {
         *state.chosen() = None;
         let based = take_over(directories, state, recorder, duty)?;
         followed.status.lock().based = based;
     }
     Ok(recorder.flush(mark.revision)?.then_some(mark))
+}
+
+/// Whether the directory still has the file that the next segment continues. Its volume may have been replaced or rolled back, and
+/// no scheduler looks for gaps in a tenant's change log. `based` is the timeline that has had a backup.
+fn has_predecessor(chosen: &Chosen, recorder: &Recorder<'_>, based: Option<Timeline>) -> Result<bool, BackupError> {
+    let repository = &chosen.repository;
+    let Some(name) = recorder.last_segment() else {
+        let is_base = |backup: &Backup| backup.name.timeline == based;
+        return Ok(based != Some(chosen.timeline) || repository.backups()?.good.iter().any(is_base));
+    };
+    match repository.destination.read(&repository.segment_path(&name)) {
+        Err(error) if error.is_not_found() => Ok(false),
+        Err(error) if !error.is_archived() => Err(error.into()),
+        Ok(_) | Err(_) => Ok(true),
+    }
 }
 
 /// Takes the tenant's directory and chooses a timeline. Returns the timeline of the newest backup there.
@@ -437,7 +457,7 @@ fn take_over(
     if state.duty() != Some(duty) {
         return Ok(None);
     }
-    let claim = token.map(|token| tokens::claim(state, &repository, token)).transpose()?;
+    let claim = token.map(|token| tokens::claim(state, &repository, token)).transpose()?.flatten();
     if !state.may_add_to(&repository)? {
         return Ok(None);
     }
@@ -447,8 +467,6 @@ fn take_over(
         return Err(BackupError::OtherWriter(repository.show()));
     }
     let based = past.chain.as_ref().and_then(|chain| chain.base.name.timeline);
-    // With heads, a claim only keeps out copies that have no timelines.
-    let claim = if state.store.timelines().place().is_some() && repository.heads().exist()? { None } else { claim };
     recorder.go_on(duty, repository, claim, Some(past))?;
     Ok(based)
 }

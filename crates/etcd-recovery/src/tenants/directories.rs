@@ -147,8 +147,8 @@ impl Directories<'_> {
             repository.destination.check_key(&mut receipts)?;
             let past = Past::of(state, &repository)?;
             if past.fit != Fit::Diverged {
-                let token = if tokens.cluster.is_none() || tokens::is_needed(state, &repository, &claims)? {
-                    Some(process.wait(self.host.issue_backup_token(id, tokens.branch, Some(cluster)))?)
+                let token = if tokens.cluster.is_none() || tokens::is_needed(state, &repository)? {
+                    Some(self.commit(state, &repository, tokens.branch, cluster)?)
                 } else {
                     None
                 };
@@ -175,6 +175,22 @@ impl Directories<'_> {
                  continuing in a new backup directory"
             );
         }
+        tokens::mark(state, &chosen, token)?;
         Ok(Some(Selected { repository: chosen, token: Some(Ok(token)), past: None }))
+    }
+
+    /// Records that the cluster continues its directory, together with a new token.
+    fn commit(
+        &self,
+        state: &BackupState,
+        repository: &Repository,
+        branch: u32,
+        cluster: ClusterBranch,
+    ) -> Result<Result<BackupToken, TenantError>, BackupError> {
+        let token = self.member.process().wait(self.host.issue_backup_token(self.record.id, branch, Some(cluster)))?;
+        if let Ok(token) = token {
+            tokens::mark(state, repository, token)?;
+        }
+        Ok(token)
     }
 }

@@ -161,7 +161,40 @@ async fn a_tenant_with_timelines_keeps_one_token_for_copies_that_have_none() {
     let nonces: Vec<_> = issued[2].as_array().unwrap().iter().map(|it| it["nonce"].as_u64().unwrap()).collect();
     let is_own =
         |claim: &std::ffi::OsString| nonces.iter().any(|it| claim.to_string_lossy().ends_with(&format!("{it:08x}")));
-    assert!(!claims.is_empty() && claims.iter().all(is_own), "{claims:?} {nonces:x?}");
+    let has_marker = claims.iter().any(|claim| claim.to_string_lossy().starts_with("ffffffffffffffff-"));
+    assert!(has_marker && claims.iter().all(is_own), "{claims:?} {nonces:x?}");
+    // Release 0.1.3 takes a backup without a token for its own.
+    let files = std::fs::read_dir(branch.join("backups")).unwrap().map(|it| it.unwrap().path());
+    let receipts = files.filter_map(|path| serde_json::from_slice::<Value>(&std::fs::read(path).ok()?).ok());
+    let tokens: Vec<_> = receipts.map(|receipt| receipt["token"]["nonce"].as_u64()).collect();
+    assert!(!tokens.is_empty() && tokens.iter().all(|it| it.is_some_and(|it| nonces.contains(&it))), "{tokens:x?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tenants_change_log_fills_the_gap_in_a_volume_that_comes_back() {
+    let directory = tempfile::tempdir().unwrap();
+    let (destination, aside) = (directory.path().join("backups"), directory.path().join("aside"));
+    let from = destination.display();
+    let site = Site::start(1, &[&format!("--backup-to={from}"), "--backup-changes-interval=1s"]).await;
+    site.told("tenant create shop");
+    let put = |value: &str| {
+        site.insists(&format!("ctl --tenant shop put key {value}"));
+        until_saved(&site, &destination, "shop");
+    };
+    put("first");
+    put("second");
+    site.cluster.pause(0);
+    assert!(Command::new("cp").arg("-pR").args([&destination, &aside]).status().unwrap().success());
+    site.cluster.resume(0);
+    put("third");
+
+    site.cluster.pause(0);
+    std::fs::remove_dir_all(&destination).unwrap();
+    std::fs::rename(&aside, &destination).unwrap();
+    site.cluster.resume(0);
+    put("fourth");
+    site.told(&format!("tenant restore trial --from {from} --of shop --latest"));
+    assert!(site.insists("ctl --tenant trial get key").contains("fourth"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
