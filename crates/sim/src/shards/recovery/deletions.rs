@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_shards::{Client, Error, KeyspaceChange, Response, Scope, Space, Span, Steer, TxnError, TxnOptions};
+use kontiki_shards::{
+    Client, Error, KeyspaceChange, Response, Scope, Space, Span, Steer, Store, StoreState, TxnError, TxnOptions,
+};
 
 use super::scene::Scene;
 use super::truth::{self, DISPOSABLE, SharedTruth};
@@ -18,6 +20,8 @@ const RECLAIMED: &str = "the data of a deleted keyspace is removed";
 const KEYS: usize = 6;
 /// The removal waits for the change log, which moves its hold once a minute, to a segment that can be a minute old.
 const REMOVAL_TIME: Duration = Duration::from_secs(300);
+/// For this long after a start, the only store of a cluster deletes nothing by its clock.
+const PROBATION: Duration = Duration::from_secs(3_600);
 
 pub async fn work(mut worker: Worker, truth: SharedTruth) {
     while worker.pause(Duration::from_secs(6)).await {
@@ -76,7 +80,12 @@ async fn count(client: &Client) -> Result<usize, TxnError> {
 
 /// Waits until a scan of the whole cluster finds no key of a deleted keyspace.
 pub fn check_removed(scene: &mut Scene<'_, '_>) -> Result<(), Violation> {
-    scene.driver.until(RECLAIMED, REMOVAL_TIME, |worker: Arc<Worker>| async move {
+    let is_alone =
+        |store: Store| store.stores().borrow().iter().filter(|it| it.state != StoreState::Removed).count() == 1;
+    let running = scene.driver.site.stores.replicas();
+    let has_lone_store = running.into_iter().filter_map(|(id, _)| scene.driver.site.stores.get(id)).any(is_alone);
+    let timeout = if has_lone_store { PROBATION + REMOVAL_TIME } else { REMOVAL_TIME };
+    scene.driver.until(RECLAIMED, timeout, |worker: Arc<Worker>| async move {
         match keyspace_with_leftovers(&worker).await.map_err(|error| error.to_string())? {
             Some(id) => {
                 worker.site.spawner.sleep(Duration::from_secs(5)).await;
