@@ -16,6 +16,8 @@ use crate::names::{BackupName, Timeline};
 use crate::plan::Target;
 use crate::repository::{RECEIPT, Repository, SNAPSHOT};
 
+mod plans;
+
 /// Two IDs of one customer, and one of another customer.
 const FIRST: u64 = 7 << 32;
 const SECOND: u64 = FIRST + 1;
