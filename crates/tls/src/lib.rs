@@ -18,6 +18,7 @@ mod absent;
 mod acceptor;
 #[cfg(feature = "rustls")]
 mod barred;
+#[cfg(feature = "rustls")]
 mod ciphers;
 #[cfg(feature = "rustls")]
 mod client_stream;
