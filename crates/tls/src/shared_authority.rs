@@ -23,7 +23,13 @@ pub fn shared_authority(client: &TlsFiles, peer: &TlsFiles) -> Option<String> {
 }
 
 fn possible_issuers(client: &TlsFiles, peer: &TlsFiles) -> Vec<CertificateDer<'static>> {
-    read(&[&client.trusted_ca_file, &client.cert_file, &client.client_cert_file, &peer.cert_file])
+    read(&[
+        &client.trusted_ca_file,
+        &client.cert_file,
+        &client.client_cert_file,
+        &peer.cert_file,
+        &peer.client_cert_file,
+    ])
 }
 
 fn read(paths: &[&Option<PathBuf>]) -> Vec<CertificateDer<'static>> {

@@ -96,8 +96,10 @@ impl IdentitySettings {
 
     /// The CAs whose certificates the peer port rejects. The member's files may lack the links between those and the peer CA,
     /// which a client could supply.
-    pub fn barred_from_peers(&self, client: &TlsFiles, peer: &TlsFiles) -> Option<PathBuf> {
+    pub fn barred_from_peers(&self, client: &TlsFiles, peer: &TlsFiles, urls: &[Url]) -> Option<PathBuf> {
         let lists_members = !peer.allowed_cn.is_empty() || !peer.allowed_hostname.is_empty();
-        client.trusted_ca_file.clone().filter(|_| !self.administrators.is_empty() && !lists_members)
+        // Beside a plaintext URL, the start has not checked that the members' own certificates would pass.
+        let is_checked = !self.administrators.is_empty() && urls.iter().all(Url::is_secure);
+        client.trusted_ca_file.clone().filter(|_| is_checked && !lists_members)
     }
 }

@@ -119,7 +119,7 @@ fn peer_listeners(
 ) -> Result<Vec<PeerListener>, ConfigError> {
     let acceptor = shared(&config.listen_peer, || {
         let acceptor = Acceptor::new(Role::Peer, tls.clone())?.rejecting(peer_objection);
-        match config.identity.barred_from_peers(&config.client_tls, tls) {
+        match config.identity.barred_from_peers(&config.client_tls, tls, &config.listen_peer) {
             Some(ca_file) => acceptor.barring_clients(ca_file),
             None => Ok(acceptor),
         }
