@@ -139,7 +139,13 @@ impl Endpoint {
         mut request: Request<RecvStream>,
         respond: SendResponse<Bytes>,
     ) -> Beginning<'a> {
-        if !self.identifier.can_identify(arrival) && !MONITORING_CALLS.contains(&request.uri().path()) {
+        // The status of a named tenant is that customer's data.
+        let is_about_member = || {
+            MONITORING_CALLS.contains(&request.uri().path())
+                && self.tenant.is_none()
+                && Selection::hosts(arrival, &request) == [None, None]
+        };
+        if !self.identifier.can_identify(arrival) && !is_about_member() {
             return Beginning::Selecting(Box::pin(async move {
                 if let Err(status) = self.identifier.until_bindings_are_known().await {
                     grpc::refuse(respond, &status);

@@ -37,6 +37,15 @@ pub(crate) struct Selection {
 }
 
 impl Selection {
+    /// The TLS server name and the request's host, each with the tenant in it, if they name one.
+    pub fn hosts<'r, B>(arrival: &'r Arrival, request: &'r Request<B>) -> [Option<(&'r str, &'r str)>; 2] {
+        let authority = match request.uri().authority() {
+            Some(authority) => Some(authority.as_str()),
+            None => request.headers().get(header::HOST).and_then(|host| host.to_str().ok()),
+        };
+        [arrival.server_name.as_deref(), authority].map(|host| Some((host?, in_host(host?)?)))
+    }
+
     /// None for the default tenant. A tenant in the path is removed from it.
     pub fn of<B>(
         port: Option<u64>,
@@ -48,11 +57,7 @@ impl Selection {
             Client::Unconfined => None,
             Client::Confined(certificate) => Some(certificate),
         };
-        let authority = match request.uri().authority() {
-            Some(authority) => Some(authority.as_str()),
-            None => request.headers().get(header::HOST).and_then(|host| host.to_str().ok()),
-        };
-        let hosts = [arrival.server_name.as_deref(), authority].map(|host| Some((host?, in_host(host?)?)));
+        let hosts = Selection::hosts(arrival, request);
         let path = request.uri().path_and_query().and_then(|path| in_path(path.as_str()));
         if port.is_none() && certificate.is_none() && hosts == [None, None] && path.is_none() {
             return None;
