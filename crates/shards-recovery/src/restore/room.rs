@@ -13,7 +13,9 @@ pub(super) fn fits(bytes: u64, quota: u64) -> bool {
 /// A store that is down takes no part in the restore, so it cannot stop it halfway.
 pub(super) fn unreported<'s>(status: &'s ClusterStatus, ranges: &[RangeInfo], keyspace: u32) -> Vec<&'s StoreStatus> {
     let own = ranges_of(keyspace, ranges);
-    holders(status, &own).filter(|store| store.is_up && store.load == StoreLoad::default()).collect()
+    // A store that has just started has heard of no other one, and takes them all for down.
+    let knows_others = status.stores.iter().filter(|store| store.is_up).count() > 1;
+    holders(status, &own).filter(|store| (store.is_up || !knows_others) && store.load == StoreLoad::default()).collect()
 }
 
 fn ranges_of(keyspace: u32, ranges: &[RangeInfo]) -> Vec<&RangeInfo> {
@@ -73,9 +75,12 @@ mod tests {
             store.load.bytes = bytes;
             store
         };
-        let stores = vec![store(1, true, 7), store(2, true, 0), store(3, false, 0)];
-        let status = ClusterStatus { stores, ..ClusterStatus::default() };
-        let found: Vec<StoreId> = unreported(&status, &[range], 1).iter().map(|store| store.info.id).collect();
-        assert_eq!(found, [StoreId(2)]);
+        let found = |is_second_up| -> Vec<u64> {
+            let stores = vec![store(1, true, 7), store(2, is_second_up, 0), store(3, false, 0)];
+            let status = ClusterStatus { stores, ..ClusterStatus::default() };
+            unreported(&status, std::slice::from_ref(&range), 1).iter().map(|store| store.info.id.0).collect()
+        };
+        assert_eq!(found(true), [2]);
+        assert_eq!(found(false), [2, 3]);
     }
 }
