@@ -130,9 +130,19 @@ pub(super) async fn withdraw<R: Remote>(pair: &Pair<R>, record: &Record) -> Resu
     Ok(())
 }
 
+/// True if this standby holds the only claim afterwards. An earlier attempt may have withdrawn its own.
+async fn claim_alone<R: Remote>(pair: &Pair<R>, record: &Record) -> Result<bool, StandbyError> {
+    // A new claim would make a cutover give up that has nothing to fear from this abort.
+    if !claims(pair, record).await?.foreign.is_empty() {
+        return Ok(false);
+    }
+    change(pair, AuthCommand::RoleAdd { name: claim_of(record) }).await?;
+    Ok(claims(pair, record).await?.foreign.is_empty())
+}
+
 /// Grants the permissions again unless another standby claims them, and withdraws the claims.
 pub(super) async fn lift<R: Remote>(pair: &Pair<R>, record: &Record) -> Result<(), StandbyError> {
-    while !claims(pair, record).await?.foreign.is_empty() {
+    while !claim_alone(pair, record).await? {
         // First, so that two standbys that give up do not wait for each other.
         withdraw(pair, record).await?;
         pair.sleep(RIVAL_GIVES_UP + Duration::from_millis(pair.new_epoch() % STAGGER_MS_MAX)).await;
@@ -141,7 +151,6 @@ pub(super) async fn lift<R: Remote>(pair: &Pair<R>, record: &Record) -> Result<(
             pair.warn(format!("the prefix stays fenced, because another standby claims it with the role {role:?}"));
             return Ok(());
         }
-        change(pair, AuthCommand::RoleAdd { name: claim_of(record) }).await?;
     }
     // Until the claim is gone, no other standby revokes what this grants.
     for (role, permission) in permissions(&record.prefix, own_accounts(pair).await?) {
