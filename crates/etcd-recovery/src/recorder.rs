@@ -49,8 +49,8 @@ pub struct Position {
     noted: u64,
     /// The newest files with notes.
     note_files: VecDeque<SegmentName>,
-    /// The last segment that it has written since the takeover.
-    last_segment: Option<SegmentName>,
+    /// The newest file of the timeline, with revisions or with notes.
+    last_file: Option<SegmentName>,
 }
 
 /// Writes the change log of one store.
@@ -108,9 +108,9 @@ impl<'s> Recorder<'s> {
         Recorder { shared, at, written: now, checked: now, lost: None, without_lineage: None }
     }
 
-    /// The last segment that has been written since the takeover.
-    pub fn last_segment(&self) -> Option<SegmentName> {
-        self.at.last_segment
+    /// The newest file of the timeline. `None` if the next one follows a backup.
+    pub fn last_file(&self) -> Option<SegmentName> {
+        self.at.last_file
     }
 
     pub fn into_position(self) -> Position {
@@ -234,7 +234,7 @@ impl<'s> Recorder<'s> {
         let follows = self.shared.fingerprint(first.revision - 1)?;
         let written = segment::write(&chosen.repository, chosen.timeline, follows, &records, notes)?;
         self.at.saved = written.last;
-        self.at.last_segment = Some(written);
+        self.at.last_file = Some(written);
         self.shared.log.saved.store(self.at.saved, Relaxed);
         self.at.notes.clear();
         self.has_written();
@@ -263,6 +263,7 @@ impl<'s> Recorder<'s> {
         }
         let after = self.at.note_files.back().map_or(0, |name| name.until);
         self.at.note_files.push_back(segment::write_notes(&chosen.repository, chosen.timeline, next, &notes, after)?);
+        self.at.last_file = self.at.note_files.back().copied();
         self.at.noted = notes.iter().map(|note| note.index).fold(self.at.noted, u64::max);
         self.at.notes = notes;
         self.has_written();
@@ -386,7 +387,7 @@ impl<'s> Recorder<'s> {
             let _ = repository.destination.remove(path); // if it stays, it expires with the other changes
         }
         self.at.saved = chain.last();
-        self.at.last_segment = None;
+        self.at.last_file = chain.notes.or(chain.segments.last().copied());
         self.shared.log.saved.store(self.at.saved, Relaxed);
         self.at.noted = self.at.notes.iter().map(|note| note.index).max().unwrap_or(0);
         self.at.note_files = chain.notes.into_iter().collect();
@@ -403,7 +404,7 @@ impl<'s> Recorder<'s> {
         self.shared.log.saved.store(self.at.saved, Relaxed);
         self.at.notes.clear();
         self.at.note_files.clear();
-        self.at.last_segment = None;
+        self.at.last_file = None;
         *self.shared.chosen() = Some(Chosen { duty, repository, claim, timeline });
         Ok(())
     }

@@ -30,9 +30,20 @@ impl Claim {
     /// The same for the directory of a tenant. A dormant tenant cannot defend its claim, so the claim is a backup
     /// token instead, by which a cluster can tell at any later time whether a copy has written there.
     pub fn with_token(repository: &Repository, scope: u64, token: BackupToken) -> Result<Claim, BackupError> {
-        let earlier = Claim::all(repository, scope)?;
+        Claim::of_token(scope, token).write(repository, Claim::all(repository, scope)?)
+    }
+
+    /// The same, but it removes the claims of all scopes, so that each of their writers has to look at the tokens again.
+    pub fn displacing_all(repository: &Repository, scope: u64, token: BackupToken) -> Result<Claim, BackupError> {
+        let mut earlier = Claim::list(repository)?;
+        // Two writers that do this at once must not remove each other's claim.
+        earlier.retain(|claim| claim.scope != scope);
+        Claim::of_token(scope, token).write(repository, earlier)
+    }
+
+    fn of_token(scope: u64, token: BackupToken) -> Claim {
         let number = u32::try_from(token.serial).unwrap_or(u32::MAX);
-        Claim { scope, number, random: token.nonce, insists: false }.write(repository, earlier)
+        Claim { scope, number, random: token.nonce, insists: false }
     }
 
     /// The tokens of all claims to the directory of a tenant.

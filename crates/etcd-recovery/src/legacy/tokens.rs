@@ -2,7 +2,7 @@
 //!
 //! Such a writer commits a [token](BackupTokens) before each backup and each claim, and stores it in the file. It leaves a
 //! directory that has a token which its cluster has not issued. A writer with timelines issues one token per directory, only to turn
-//! those copies away. It stores that token in a *marker*, which is a claim that competes with none, and repeats it in every backup.
+//! those copies away. It stores that token in a *marker*, which is a claim that no other one replaces, and repeats it in every backup.
 
 use kontiki_store::tenants::{BackupToken, BackupTokens};
 use serde_json::Value;
@@ -74,7 +74,7 @@ pub fn is_needed(state: &BackupState, repository: &Repository) -> Result<bool, B
 /// Writes the marker if the writer has timelines. The token must be new, so that no copy without timelines knows it.
 pub fn mark(state: &BackupState, repository: &Repository, token: BackupToken) -> Result<(), BackupError> {
     if has_heads(state) {
-        Claim::with_token(repository, MARKER_SCOPE, token)?;
+        Claim::displacing_all(repository, MARKER_SCOPE, token)?;
     }
     Ok(())
 }

@@ -432,7 +432,7 @@ fn write(
 /// no scheduler looks for gaps in a tenant's change log. `based` is the timeline that has had a backup.
 fn has_predecessor(chosen: &Chosen, recorder: &Recorder<'_>, based: Option<Timeline>) -> Result<bool, BackupError> {
     let repository = &chosen.repository;
-    let Some(name) = recorder.last_segment() else {
+    let Some(name) = recorder.last_file() else {
         let is_base = |backup: &Backup| backup.name.timeline == based;
         return Ok(based != Some(chosen.timeline) || repository.backups()?.good.iter().any(is_base));
     };

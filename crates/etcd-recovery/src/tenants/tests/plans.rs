@@ -100,6 +100,18 @@ fn each_branch_of_a_cluster_restores_its_own_directory() {
         assert_eq!(point.chain.base.name, backup);
     }
 
+    let lineage = format!("{A:x}");
+    assert!(matches!(
+        SavedCluster::choose(&files.0, Some(&lineage), None, None),
+        Err(RestoreError::SeveralClusters(_))
+    ));
+    let of_other = SettingsDirectory::of(&files.0, B, ClusterBranch { lineage: 0xc, number: 1 });
+    of_other
+        .write(&SettingsName { token: BackupToken { serial: 1, nonce: 1 }, time: 1 }, &SavedSettings::default())
+        .unwrap();
+    for id in ["b", "c"] {
+        assert_eq!(SavedCluster::choose(&files.0, Some(id), None, None).unwrap().name, of_other.name);
+    }
     let question = files.plan(LATEST).unwrap_err().to_string();
     assert!(backups.iter().all(|backup| question.contains(&format!("--backup {backup}"))), "{question}");
     let question = SavedCluster::choose(&files.0, None, None, None).unwrap_err().to_string();
