@@ -547,6 +547,8 @@ async fn a_copy_that_has_deleted_a_tenant_does_not_inherit_the_originals_changes
         let shop = saved["tenants"].as_array().unwrap().iter().find(|it| it["name"] == "shop");
         shop.is_some_and(|it| it["deleted_ms"].is_null() && it["branch"].as_u64() > Some(originals))
     });
+    // A new branch of the settings names the default tenant's branch a moment after its first file.
+    until_named(destination, std::fs::read_dir(destination.join("tenant-settings")).unwrap().count() as u32);
     until("the tenant is saved again", || run(destination, &["backup", "verify", "--all", "--from", "."]).0.success());
     copy.cluster.kill(0);
     let mut restored = 0;
