@@ -98,7 +98,8 @@ impl Service for Endpoint {
     }
 
     fn respond<'a>(&'a self, arrival: &'a Arrival, mut request: Request<Body>) -> BoxFuture<'a, Response<Body>> {
-        if !self.identifier.can_identify(arrival) && !web::is_for_monitoring(request.uri().path()) {
+        let is_about_member = || web::is_for_monitoring(request.uri().path()) && !self.names_tenant(arrival, &request);
+        if !self.identifier.can_identify(arrival) && !is_about_member() {
             return Box::pin(async move {
                 match self.identifier.until_bindings_are_known().await {
                     Ok(()) => self.respond(arrival, request).await,
@@ -132,6 +133,11 @@ impl<'a> Beginning<'a> {
 }
 
 impl Endpoint {
+    /// Whether the port or a host name selects a tenant. Its status and metrics are that customer's data.
+    fn names_tenant<B>(&self, arrival: &Arrival, request: &Request<B>) -> bool {
+        self.tenant.is_some() || Selection::hosts(arrival, request) != [None, None]
+    }
+
     fn begin<'a>(
         &'a self,
         arrival: &'a Arrival,
@@ -139,12 +145,8 @@ impl Endpoint {
         mut request: Request<RecvStream>,
         respond: SendResponse<Bytes>,
     ) -> Beginning<'a> {
-        // The status of a named tenant is that customer's data.
-        let is_about_member = || {
-            MONITORING_CALLS.contains(&request.uri().path())
-                && self.tenant.is_none()
-                && Selection::hosts(arrival, &request) == [None, None]
-        };
+        let is_about_member =
+            || MONITORING_CALLS.contains(&request.uri().path()) && !self.names_tenant(arrival, &request);
         if !self.identifier.can_identify(arrival) && !is_about_member() {
             return Beginning::Selecting(Box::pin(async move {
                 if let Err(status) = self.identifier.until_bindings_are_known().await {
