@@ -5,6 +5,5 @@
 
 pub mod before_lineages;
 pub mod branches;
-pub mod claim_files;
 pub mod claims;
 pub mod tokens;

@@ -14,7 +14,6 @@ use kontiki_kv::standby::{Phase, Role};
 
 use crate::error::BackupError;
 use crate::keys;
-use crate::legacy::claim_files::Claim;
 use crate::legacy::{self, before_lineages};
 use crate::lineage;
 use crate::names::{RepositoryName, SegmentName};
@@ -22,8 +21,9 @@ use crate::notes::Note;
 use crate::past::{Fit, Past};
 use crate::progress::FAILING_MAX;
 use crate::repository::Repository;
+use crate::repository::Standing;
+use crate::repository::legacy::claim_files::Claim;
 use crate::segment;
-use crate::shared::Standing;
 use crate::shared::{BackupState, Chosen, Duty, TICK};
 use crate::tail::Next;
 

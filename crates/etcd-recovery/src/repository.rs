@@ -19,6 +19,17 @@ pub const SNAPSHOT: &str = ".db";
 /// The extension of the file that is written after a snapshot was verified.
 pub const RECEIPT: &str = ".ok";
 
+/// Whether a writer still has its directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Standing {
+    /// It has.
+    Held,
+    /// Somebody else has taken over, or the files were removed.
+    Replaced,
+    /// The writer before has taken the directory back.
+    Refused,
+}
+
 /// The directory of a lineage, together with the files that it has inherited.
 #[derive(Clone, Debug)]
 pub struct Repository {

@@ -14,10 +14,10 @@ use crate::legacy::before_lineages::before_lineage;
 use crate::names::{BackupName, RepositoryName, Timeline};
 use crate::plan::Chain;
 use crate::progress::FAILING_MAX;
+use crate::repository::Standing;
 use crate::repository::{Backup, Backups, Repository};
 use crate::retention::Expiry;
 use crate::save::Snapshot;
-use crate::shared::Standing;
 use crate::shared::{BackupState, Chosen, TICK};
 use crate::{keys, lineage, retention, save};
 

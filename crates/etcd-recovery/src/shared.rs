@@ -15,11 +15,11 @@ use tokio::sync::watch;
 
 use crate::bug::{self, planted};
 use crate::error::BackupError;
-use crate::legacy::claim_files::Claim;
 use crate::names::Timeline;
 use crate::notes::Journal;
 use crate::progress::Progress;
-use crate::repository::Repository;
+use crate::repository::legacy::claim_files::Claim;
+use crate::repository::{Repository, Standing};
 use crate::segment::{Draft, Encoded, Record};
 use crate::tail::Tail;
 
@@ -95,17 +95,6 @@ impl ChangeLog {
 
 /// An unbroken time in which this member is responsible for the backups: its term as the leader, or zero for always.
 pub type Duty = u64;
-
-/// Whether a writer still has its directory.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
-    /// It has.
-    Held,
-    /// Somebody else has taken over, or the files were removed.
-    Replaced,
-    /// The writer before has taken the directory back.
-    Refused,
-}
 
 /// Where a member adds its files.
 #[derive(Clone)]

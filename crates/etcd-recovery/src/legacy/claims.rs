@@ -6,11 +6,11 @@
 
 use std::time::Duration;
 
-use super::claim_files::Claim;
 use crate::error::BackupError;
 use crate::names::RepositoryName;
-use crate::repository::Repository;
-use crate::shared::{BackupState, Standing};
+use crate::repository::legacy::claim_files::Claim;
+use crate::repository::{Repository, Standing};
+use crate::shared::BackupState;
 
 /// The time for a copy of the cluster to finish a write that it began before its claim was refused.
 const LAST_WRITE: Duration = Duration::from_secs(1);

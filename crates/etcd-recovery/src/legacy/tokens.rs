@@ -2,17 +2,16 @@
 //!
 //! Such a writer commits a [token](BackupTokens) before each backup and each claim, and stores it in the file. It leaves a
 //! directory that has a token which its cluster has not issued. A writer with timelines issues one token per directory, only to turn
-//! those copies away. It stores that token in a *marker*, which is a claim that no other one replaces, and repeats it in every backup.
+//! those copies away. It stores that token in a *marker*, which is a claim that competes with no writer's, and repeats it in every backup.
 
 use kontiki_store::tenants::{BackupToken, BackupTokens};
 use serde_json::Value;
 
-use super::claim_files::Claim;
 use crate::error::BackupError;
 use crate::names::BackupName;
+use crate::repository::legacy::claim_files::Claim;
 use crate::repository::{Backups, RECEIPT, Repository};
 use crate::shared::BackupState;
-use crate::tenants::settings::SettingsFiles;
 
 /// No member has this ID, so no other claim has this scope.
 const MARKER_SCOPE: u64 = u64::MAX;
@@ -41,9 +40,9 @@ impl Found {
         Found(Vec::from_iter(newest))
     }
 
-    /// That of the newest settings. All of them have one, because it orders their names.
-    pub fn in_settings(files: &SettingsFiles) -> Found {
-        Found(Vec::from_iter(files.whole.last().map(|file| file.token)))
+    /// That of the newest settings, if there are any. All of them have one, because it orders their names.
+    pub fn in_settings(newest: Option<BackupToken>) -> Found {
+        Found(Vec::from_iter(newest))
     }
 
     /// Whether another cluster has issued one of them.
@@ -72,18 +71,37 @@ pub fn is_needed(state: &BackupState, repository: &Repository) -> Result<bool, B
 }
 
 /// Writes the marker if the writer has timelines. The token must be new, so that no copy without timelines knows it.
-pub fn mark(state: &BackupState, repository: &Repository, token: BackupToken) -> Result<(), BackupError> {
-    if has_heads(state) {
-        Claim::displacing_all(repository, MARKER_SCOPE, token)?;
+pub fn mark(
+    state: &BackupState,
+    repository: &Repository,
+    token: BackupToken,
+    own: &BackupTokens,
+) -> Result<(), BackupError> {
+    if has_heads(state) { displace_all(repository, token, own) } else { Ok(()) }
+}
+
+/// A writer without timelines looks at the tokens only when its claim has been replaced. The marker comes last, so that an
+/// interrupted attempt is repeated.
+fn displace_all(repository: &Repository, token: BackupToken, own: &BackupTokens) -> Result<(), BackupError> {
+    let writers = Claim::scopes(repository)?.into_iter().filter(|scope| *scope != MARKER_SCOPE);
+    for scope in writers.chain([MARKER_SCOPE]) {
+        Claim::with_token(repository, scope, token, own)?;
     }
     Ok(())
 }
 
-/// Displaces the change log's earlier writer. Returns the claim unless this writer goes by heads.
-pub fn claim(state: &BackupState, repository: &Repository, token: BackupToken) -> Result<Option<Claim>, BackupError> {
+/// Displaces the change log's earlier writer. Returns `None` if this writer goes by heads, because its marker has done that.
+pub fn claim(
+    state: &BackupState,
+    repository: &Repository,
+    token: BackupToken,
+    own: &BackupTokens,
+) -> Result<Option<Claim>, BackupError> {
+    if has_heads(state) {
+        return Ok(None);
+    }
     let scope = if state.by_all { state.store.status().member_id } else { 0 };
-    let claim = Claim::with_token(repository, scope, token)?;
-    Ok((!has_heads(state)).then_some(claim))
+    Claim::with_token(repository, scope, token, own).map(Some)
 }
 
 #[cfg(test)]
@@ -97,6 +115,24 @@ mod tests {
     use super::*;
     use crate::names::{Branch, RepositoryName, Timeline};
     use crate::repository::SNAPSHOT;
+
+    #[test]
+    fn a_marker_replaces_the_claims_of_all_writers_but_removes_no_foreign_one() {
+        let destination: Arc<dyn Destination> = Arc::new(Memory::default());
+        let repository = Repository::new(&destination, RepositoryName { cluster: 1, branch: None });
+        let token = |serial, nonce| BackupToken { serial, nonce };
+        let own = r#"{"branch":1,"issued":[{"serial":1,"nonce":1},{"serial":2,"nonce":2}]}"#;
+        let own: BackupTokens = serde_json::from_str(own).unwrap();
+        let shared = Claim::with_token(&repository, 0, token(1, 1), &own).unwrap();
+        let of_copy = Claim::with_token(&repository, 7, token(1, 9), &own).unwrap();
+
+        displace_all(&repository, token(2, 2), &own).unwrap();
+        for claim in [shared, of_copy] {
+            assert_eq!(claim.standing(&repository).unwrap(), crate::repository::Standing::Replaced);
+        }
+        let found = Found::in_claims(&repository).unwrap();
+        assert!(found.has_foreign(&own) && !found.0.contains(&token(1, 1)));
+    }
 
     #[test]
     fn receipts_that_are_corrupt_or_cannot_be_read_are_passed_over() {

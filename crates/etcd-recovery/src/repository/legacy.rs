@@ -1,6 +1,8 @@
 //! The files that a cluster wrote before it knew its lineage. They stay in the directory that is named after the
 //! cluster's ID alone, which other clusters may share, and the directory of the lineage has a list of them.
 
+pub mod claim_files;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use kontiki_code_size::CollectTree;

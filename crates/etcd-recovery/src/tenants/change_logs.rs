@@ -457,7 +457,8 @@ fn take_over(
     if state.duty() != Some(duty) {
         return Ok(None);
     }
-    let claim = token.map(|token| tokens::claim(state, &repository, token)).transpose()?.flatten();
+    let claim =
+        token.map(|token| tokens::claim(state, &repository, token, &directories.tokens())).transpose()?.flatten();
     if !state.may_add_to(&repository)? {
         return Ok(None);
     }

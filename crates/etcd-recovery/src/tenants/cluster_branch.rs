@@ -86,7 +86,7 @@ impl<'c> Cluster<'c> {
         // After this, the member knows the token of every listed file that this cluster has written.
         self.member.process().wait(self.host.catch_up())??;
         if settings.heads().ownership(&self.catalog())? == Ownership::Foreign
-            || Found::in_settings(&files).has_foreign(&self.host.backup_tokens(Host::SETTINGS_ID))
+            || Found::in_settings(files.newest_token()).has_foreign(&self.host.backup_tokens(Host::SETTINGS_ID))
         {
             return Ok(true);
         }

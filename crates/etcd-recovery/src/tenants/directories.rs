@@ -63,7 +63,8 @@ impl Directories<'_> {
         Arc::new(Subdirectory::new(&self.member.schedule().destination, &directory(&self.record.name)))
     }
 
-    fn tokens(&self) -> BackupTokens {
+    /// The tokens that the cluster has issued for the tenant.
+    pub fn tokens(&self) -> BackupTokens {
         self.host.backup_tokens(self.record.id)
     }
 
@@ -175,7 +176,7 @@ impl Directories<'_> {
                  continuing in a new backup directory"
             );
         }
-        tokens::mark(state, &chosen, token)?;
+        tokens::mark(state, &chosen, token, &self.tokens())?;
         Ok(Some(Selected { repository: chosen, token: Some(Ok(token)), past: None }))
     }
 
@@ -189,7 +190,7 @@ impl Directories<'_> {
     ) -> Result<Result<BackupToken, TenantError>, BackupError> {
         let token = self.member.process().wait(self.host.issue_backup_token(self.record.id, branch, Some(cluster)))?;
         if let Ok(token) = token {
-            tokens::mark(state, repository, token)?;
+            tokens::mark(state, repository, token, &self.tokens())?;
         }
         Ok(token)
     }

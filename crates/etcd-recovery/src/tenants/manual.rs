@@ -75,7 +75,7 @@ impl ManualSettings {
             // A file with a later token is this cluster's if its heads say so: the members may have saved it meanwhile.
             let is_own = match directory.heads().ownership(history)? {
                 Ownership::Own => true,
-                Ownership::Unrecorded => !Found::in_settings(&files).has_foreign(&backup.tokens),
+                Ownership::Unrecorded => !Found::in_settings(files.newest_token()).has_foreign(&backup.tokens),
                 Ownership::Foreign => false,
             };
             let has_same_default =

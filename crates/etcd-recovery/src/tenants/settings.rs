@@ -66,6 +66,13 @@ pub struct SettingsFiles {
     pub default_branches: Vec<u32>,
 }
 
+impl SettingsFiles {
+    /// The token in the name of the newest complete file.
+    pub fn newest_token(&self) -> Option<BackupToken> {
+        self.whole.last().map(|file| file.token)
+    }
+}
+
 /// The directory with the settings of one cluster lineage.
 #[derive(Clone, Debug)]
 pub struct SettingsDirectory {

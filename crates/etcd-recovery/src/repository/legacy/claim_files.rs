@@ -1,13 +1,14 @@
 //! Says who writes the change log in a directory. A writer leaves a claim, and writes only while its claim is the newest. No claim
 //! is ever overwritten, because some buckets forbid that.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
-use kontiki_store::tenants::BackupToken;
+use kontiki_code_size::CollectTree;
+use kontiki_store::tenants::{BackupToken, BackupTokens};
 
 use crate::error::BackupError;
-use crate::repository::Repository;
-use crate::shared::Standing;
+use crate::repository::{Repository, Standing};
 
 /// The name of a claim. The newest is the greatest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -29,27 +30,33 @@ impl Claim {
 
     /// The same for the directory of a tenant. A dormant tenant cannot defend its claim, so the claim is a backup
     /// token instead, by which a cluster can tell at any later time whether a copy has written there.
-    pub fn with_token(repository: &Repository, scope: u64, token: BackupToken) -> Result<Claim, BackupError> {
-        Claim::of_token(scope, token).write(repository, Claim::all(repository, scope)?)
-    }
-
-    /// The same, but it removes the claims of all scopes, so that each of their writers has to look at the tokens again.
-    pub fn displacing_all(repository: &Repository, scope: u64, token: BackupToken) -> Result<Claim, BackupError> {
-        let mut earlier = Claim::list(repository)?;
-        // Two writers that do this at once must not remove each other's claim.
-        earlier.retain(|claim| claim.scope != scope);
-        Claim::of_token(scope, token).write(repository, earlier)
-    }
-
-    fn of_token(scope: u64, token: BackupToken) -> Claim {
+    ///
+    /// Only the cluster's `own` claims are removed. Any other one has just been made, and may be the only trace of a copy.
+    pub fn with_token(
+        repository: &Repository,
+        scope: u64,
+        token: BackupToken,
+        own: &BackupTokens,
+    ) -> Result<Claim, BackupError> {
         let number = u32::try_from(token.serial).unwrap_or(u32::MAX);
-        Claim { scope, number, random: token.nonce, insists: false }
+        let claim = Claim { scope, number, random: token.nonce, insists: false };
+        let mut earlier = Claim::all(repository, scope)?;
+        earlier.retain(|old| *old < claim && !own.is_foreign(old.token()));
+        claim.write(repository, earlier)
+    }
+
+    /// The scopes that have a claim.
+    pub fn scopes(repository: &Repository) -> Result<BTreeSet<u64>, BackupError> {
+        Ok(Claim::list(repository)?.into_iter().map(|claim| claim.scope).collect_set())
+    }
+
+    fn token(self) -> BackupToken {
+        BackupToken { serial: self.number.into(), nonce: self.random }
     }
 
     /// The tokens of all claims to the directory of a tenant.
     pub fn tokens(repository: &Repository) -> Result<Vec<BackupToken>, BackupError> {
-        let token = |claim: Claim| BackupToken { serial: claim.number.into(), nonce: claim.random };
-        Ok(Claim::list(repository)?.into_iter().map(token).collect())
+        Ok(Claim::list(repository)?.into_iter().map(Claim::token).collect())
     }
 
     fn write(self, repository: &Repository, earlier: Vec<Claim>) -> Result<Claim, BackupError> {
@@ -78,7 +85,7 @@ impl Claim {
         format!("{}/claims/{self}", repository.name)
     }
 
-    pub(super) fn all(repository: &Repository, scope: u64) -> Result<Vec<Claim>, BackupError> {
+    pub fn all(repository: &Repository, scope: u64) -> Result<Vec<Claim>, BackupError> {
         Ok(Claim::list(repository)?.into_iter().filter(|claim| claim.scope == scope).collect())
     }
 
