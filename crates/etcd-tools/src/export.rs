@@ -41,6 +41,10 @@ pub struct ExportArgs {
     /// Export a Kontiki snapshot file, instead of connecting to a running member
     #[arg(long, value_name = "FILE")]
     snapshot: Option<PathBuf>,
+    /// Mark the export as the seed of an etcd that will be this store's standby, so that no other standby can take over from
+    /// that etcd. This is the default from a cutover until `standby detach`
+    #[arg(long)]
+    as_standby: bool,
     #[command(flatten)]
     settings: Settings,
 }
@@ -50,7 +54,7 @@ pub fn run(args: ExportArgs) -> ExitCode {
     export(args).map_or_else(|failure| failure.report(), |()| ExitCode::SUCCESS)
 }
 
-fn export(ExportArgs { file: path, data_dir, snapshot, settings }: ExportArgs) -> Result<(), Failure> {
+fn export(ExportArgs { file: path, data_dir, snapshot, as_standby, settings }: ExportArgs) -> Result<(), Failure> {
     if snapshot.is_some() {
         settings.refuse_tenant()?;
     }
@@ -94,7 +98,7 @@ fn export(ExportArgs { file: path, data_dir, snapshot, settings }: ExportArgs) -
     if is_of_file && kontiki_store::tenants::has_tenants(&state.opaque()) {
         crate::download::warn_of_missing_tenants();
     }
-    let marker = state.reader().standby().and_then(|record| marker_for_export(header.cluster_id, &record));
+    let marker = marker_for_export(header.cluster_id, state.reader().standby().as_deref(), as_standby);
     let bytes = write(&state, marker.as_deref(), &path, dir)?;
     let mut text = format!(
         "Exported revision {} to {} ({}). Restore it with `etcdutl snapshot restore`\n",

@@ -359,6 +359,7 @@ impl<R: Remote> Follower<'_, R> {
             let pause = match &compared {
                 Ok((revision, keys)) => {
                     self.progress.compared(pair.clock.now(), *revision, *keys);
+                    self.progress.passwords_are_due.set(true);
                     interval
                 }
                 Err(error) if !error.may_pass() => return error.clone(),
@@ -376,7 +377,10 @@ impl<R: Remote> Follower<'_, R> {
         let pair = self.pair;
         let mut compacted = 1;
         let leases = async || mirror::leases(pair, record, Ask::New).await;
-        let accounts = async || mirror::accounts(pair, record, pair.record().await?.accounts_mark).await;
+        let accounts = async || {
+            let doubts_mark = self.progress.passwords_are_due.take() && mirror::hides_password_changes(pair).await?;
+            mirror::accounts(pair, record, pair.record().await?.accounts_mark.filter(|_| !doubts_mark)).await
+        };
         let compaction = async || mirror::compaction(pair, record.epoch, compacted).await.map(|now| compacted = now);
         let place = async || history::advance(pair, record.epoch).await.map(drop);
         tokio::select! {

@@ -151,6 +151,14 @@ pub(super) async fn accounts<R: Remote>(
     if stored_mark == mark { Ok(()) } else { Err(StandbyError::PrefixIsFenced) }
 }
 
+/// True if the source has users, and its mark misses changes of their passwords.
+pub(super) async fn hides_password_changes<R: Remote>(pair: &Pair<R>) -> Result<bool, StandbyError> {
+    if pair.source.auth_status().await.map_err(StandbyError::at_source)?.is_some() {
+        return Ok(false);
+    }
+    Ok(!pair.source.listed_accounts().await.map_err(StandbyError::at_source)?.users.is_empty())
+}
+
 /// Compacts the standby as far as the source has been compacted. `known` is the result of the last call, or 1.
 pub(super) async fn compaction<R: Remote>(pair: &Pair<R>, epoch: u64, known: i64) -> Result<i64, StandbyError> {
     let compacted = match pair.source_status().await? {

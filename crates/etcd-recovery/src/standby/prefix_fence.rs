@@ -142,7 +142,12 @@ async fn claim_alone<R: Remote>(pair: &Pair<R>, record: &Record) -> Result<bool,
 
 /// Grants the permissions again unless another standby claims them, and withdraws the claims.
 pub(super) async fn lift<R: Remote>(pair: &Pair<R>, record: &Record) -> Result<(), StandbyError> {
-    while !claim_alone(pair, record).await? {
+    // An import revokes nothing. A permission that its source lacks has been revoked by an operator.
+    if record.peer.is_import && claims(pair, record).await?.own.is_empty() {
+        return Ok(());
+    }
+    let revoked = permissions(&record.prefix, own_accounts(pair).await?);
+    while !revoked.is_empty() && !claim_alone(pair, record).await? {
         // First, so that two standbys that give up do not wait for each other.
         withdraw(pair, record).await?;
         pair.sleep(RIVAL_GIVES_UP + Duration::from_millis(pair.new_epoch() % STAGGER_MS_MAX)).await;
@@ -153,7 +158,7 @@ pub(super) async fn lift<R: Remote>(pair: &Pair<R>, record: &Record) -> Result<(
         }
     }
     // Until the claim is gone, no other standby revokes what this grants.
-    for (role, permission) in permissions(&record.prefix, own_accounts(pair).await?) {
+    for (role, permission) in revoked {
         change(pair, AuthCommand::RoleGrantPermission { role, permission }).await?;
     }
     withdraw(pair, record).await

@@ -60,6 +60,8 @@ pub(super) struct Progress {
     troubles: RefCell<BTreeMap<Task, String>>,
     /// The room that the last resynchronization would have needed, if the standby lacked it, and when that was.
     pub lacking_room: Cell<(u64, Duration)>,
+    /// Set by each comparison. A source that does not report changes of passwords then has its users copied again.
+    pub passwords_are_due: Cell<bool>,
 }
 
 impl Progress {
@@ -73,6 +75,7 @@ impl Progress {
             comparison: RefCell::default(),
             troubles: RefCell::default(),
             lacking_room: Cell::default(),
+            passwords_are_due: Cell::default(),
         }
     }
 

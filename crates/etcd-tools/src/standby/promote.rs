@@ -75,8 +75,8 @@ pub async fn run(args: &PromoteArgs) -> Result<(), Failure> {
     print_text(&(text + "\n"))?;
     if source_serves_reads {
         tell(
-            "WARNING: the old etcd is fenced, but still serves reads of its stale data. Keep all clients away \
-             from it, and stop it unless you keep a way back. While `kontiki standby follow` runs, it reports any client that appears there",
+            "WARNING: the old etcd is fenced, but still serves stale reads and accepts changes of users. Keep all \
+             clients away from it, and stop it unless you keep a way back. While `kontiki standby follow` runs, it reports any client that appears there",
         );
     }
     if pair.role == Role::SourceOfEtcd && args.switch.is_none() {

@@ -185,3 +185,32 @@ async fn a_cutover_goes_on_when_nobody_reads_its_output() {
         replication.standby.ctl("put /a 1");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_user_that_is_deleted_after_the_drain_is_not_revived_by_the_promotion() {
+    let (_first, _second, replication) = two_clusters(&[]).await;
+    let Replication { source, standby, .. } = &replication;
+    source.ctl("user add during:word");
+    source.ctl("user add between:word");
+    let _follower = replication.follow("");
+    let delete = source.command("ctl user delete during").join(" ");
+    let switch = format!("--switch='{}' {delete}", crate::support::program());
+    assert_contains(&promote_with(&replication, &[&switch]).unwrap_err(), "were changed");
+
+    promote_with(&replication, &["--switch=kill -9 $PPID"]).unwrap_err();
+    source.ctl("user delete between");
+    assert_contains(&promote_with(&replication, &[]).unwrap_err(), "were changed");
+    replication.promote("");
+    assert_eq!(standby.ctl("user list").trim(), "");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_export_of_a_store_without_a_standby_is_marked_only_on_request() {
+    let (_first, _second, Replication { source, directory, .. }) = two_clusters(&[]).await;
+    let file = directory.path().join("etcd.db");
+    for (flag, is_marked) in [("", false), (" --as-standby", true)] {
+        succeeds(&source.command(&format!("export {}{flag}", file.display())));
+        let text = String::from_utf8_lossy(&std::fs::read(&file).unwrap()).into_owned();
+        assert_eq!(text.contains("kontiki-standby-of-"), is_marked);
+    }
+}

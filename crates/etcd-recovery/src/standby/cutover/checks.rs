@@ -60,10 +60,13 @@ pub async fn check<R: Remote>(pair: &Pair<R>, terms: Terms) -> Result<u64, Stand
             etcd::lift_fences(pair, record.epoch).await?;
         }
         mirror::leases(pair, &record, Ask::AllUpTo(usize::MAX)).await?;
-        let marks_passwords = pair.source.auth_status().await.map_err(StandbyError::at_source)?.is_some();
-        mirror::accounts(pair, &record, pair.record().await?.accounts_mark.filter(|_| marks_passwords)).await
+        let hides_passwords = mirror::hides_password_changes(pair).await?;
+        mirror::accounts(pair, &record, pair.record().await?.accounts_mark.filter(|_| !hides_passwords)).await?;
+        Ok(hides_passwords)
     };
-    pair.persist(PATIENCE, refresh).await?;
+    if pair.persist(PATIENCE, refresh).await? {
+        pair.warn("etcd 3.4 does not report changes of passwords, so do not change any until the command has finished");
+    }
     if terms.fences && record.prefix.is_empty() {
         pair.persist(PATIENCE, async || prefix_fence::warn_of_claims(pair, &record).await).await?;
         check_alarm_fence(pair, terms).await?;

@@ -31,6 +31,12 @@ impl<R: Remote> Cutover<'_, R> {
         if is_alone { Ok(()) } else { Err(StandbyError::ForeignFence) }
     }
 
+    /// The same, including users and roles. An etcd 3.4 takes one request for each of them.
+    async fn look_at_everything(&self) -> Result<(), StandbyError> {
+        self.look().await?;
+        self.check_accounts().await
+    }
+
     /// Repeats a step until the timeout. A source that stays silent leaves the cutover undecided.
     async fn confirm(&self, step: impl AsyncFnMut() -> Result<(), StandbyError>) -> Result<(), StandbyError> {
         match self.in_time("checking the source's fence", step).await {
@@ -46,7 +52,7 @@ impl<R: Remote> Cutover<'_, R> {
         if planted(bug::EARLIER_DRAIN_TRUSTED) {
             return Ok(());
         }
-        self.confirm(async || self.look().await).await
+        self.confirm(async || self.look_at_everything().await).await
     }
 
     /// Runs `switch`, and makes sure that no client goes on reading from the source, whose data is about to become stale.
@@ -63,7 +69,7 @@ impl<R: Remote> Cutover<'_, R> {
                 if !planted(bug::SOURCE_NOT_SEALED) {
                     fence::set(source, seal, true).await.map_err(StandbyError::at_source)?;
                 }
-                self.look().await
+                self.look_at_everything().await
             };
             return self.confirm(seal_and_look).await;
         }
@@ -71,11 +77,15 @@ impl<R: Remote> Cutover<'_, R> {
             biased;
             left = async { switch.await?; self.until_etcd_is_unused().await } => left?,
             () = self.until_fence_is_lifted() => return Err(StandbyError::FenceLifted),
+            () = self.until_accounts_change() => return Err(StandbyError::AccountsChanged),
         }
         let mut patience = FIRST_LOOK;
         let look_unless_stopped = async || {
             let looked = self.pair.within(std::mem::replace(&mut patience, LAST_CALL), self.look()).await;
-            let looked = looked.unwrap_or_else(|| Err(StandbyError::unanswered()));
+            let looked = match looked.unwrap_or_else(|| Err(StandbyError::unanswered())) {
+                Ok(()) => self.check_accounts().await,
+                failed => failed,
+            };
             match looked {
                 Err(error) if error.is_transient() && source.is_stopped().await => Ok(()),
                 looked => looked,
@@ -88,6 +98,13 @@ impl<R: Remote> Cutover<'_, R> {
     async fn until_fence_is_lifted(&self) {
         let own = Fence::of(self.record.epoch);
         while !fence::raised(&self.pair.source).await.is_ok_and(|fences| !fences.contains(&own)) {
+            self.pair.sleep(WATCH_EVERY).await;
+        }
+    }
+
+    /// The same for users and roles.
+    async fn until_accounts_change(&self) {
+        while self.check_accounts().await != Err(StandbyError::AccountsChanged) {
             self.pair.sleep(WATCH_EVERY).await;
         }
     }

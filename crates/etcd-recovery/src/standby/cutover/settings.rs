@@ -33,7 +33,14 @@ impl Survey {
 /// Describes each risk for the clients. Only the operator knows whether it matters.
 pub async fn risks_for_clients<R: Remote>(pair: &Pair<R>) -> Result<Vec<String>, StandbyError> {
     let source = Survey::of(&pair.source, Side::Source).await?;
-    Ok(risks(&source, &Survey::of(&pair.standby, Side::Standby).await?))
+    let standby = Survey::of(&pair.standby, Side::Standby).await?;
+    if matches!(source, Survey::Etcd(_)) || matches!(standby, Survey::Etcd(_)) {
+        pair.say(
+            "not checked, because etcd does not report them: the standby's --max-request-bytes and --max-txn-ops must be \
+             at least as high as the source's",
+        );
+    }
+    Ok(risks(&source, &standby))
 }
 
 fn risks(source: &Survey, standby: &Survey) -> Vec<String> {

@@ -166,9 +166,12 @@ pub(in crate::standby) async fn check_source_is_unmarked<R: Remote>(pair: &Pair<
 
 /// The marker that an export of a store with this record gets. An etcd that is seeded from it can have the ID of the etcd that the
 /// store has replaced, whose other standbys must not take over before a follower has marked it.
+///
+/// A store forgets an etcd that is detached, so the operator can also state that the export `seeds_standby`.
 #[must_use]
-pub fn marker_for_export(cluster_id: u64, record: &Record) -> Option<String> {
-    (may_have_seeded_etcd(record) && !planted(bug::EXPORT_NOT_MARKED)).then(|| marker_of(cluster_id))
+pub fn marker_for_export(cluster_id: u64, record: Option<&Record>, seeds_standby: bool) -> Option<String> {
+    let is_marked = seeds_standby || record.is_some_and(may_have_seeded_etcd);
+    (is_marked && !planted(bug::EXPORT_NOT_MARKED)).then(|| marker_of(cluster_id))
 }
 
 /// True if the exports of a store with this record are marked.

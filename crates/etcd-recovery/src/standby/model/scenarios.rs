@@ -162,6 +162,8 @@ fn only_one_of_two_standbys_takes_over() {
 #[test]
 fn no_standby_takes_over_from_an_etcd_that_is_a_standby_itself() {
     assert_safe(stale_standby());
+    let budget = Budget { commands: 4, writes: 0, faults: 0 };
+    assert_safe(Scenario { deeds: vec![Deed::DetachEtcd(A), Deed::SeedEtcd(A)], budget, ..stale_standby() });
 }
 
 #[test]

@@ -128,7 +128,7 @@ impl Search {
         let has_etcd = |site: Site| world[site].record.as_ref().is_some_and(|it| it.role == Role::SourceOfEtcd);
         match deed {
             Deed::SeedEtcd(site) => {
-                world.primaries() == [site] && world[site].record.as_ref().is_some_and(may_have_seeded_etcd)
+                world.primaries() == [site] && world[site].record.as_ref().is_none_or(may_have_seeded_etcd)
             }
             Deed::DetachEtcd(site) => world.primaries() == [site] && has_etcd(site),
             Deed::UseEtcd => world.is_etcd_isolated && world[Site::Etcd].accepts_writes(),
@@ -140,7 +140,8 @@ impl Search {
         match deed {
             Deed::SeedEtcd(site) => {
                 PLANTED.set(self.bug);
-                let marker = marker_for_export(site.cluster_id(), world[site].record.as_ref().unwrap());
+                let record = world[site].record.as_ref();
+                let marker = marker_for_export(site.cluster_id(), record, record.is_none());
                 world[Site::Etcd] = world[site].exported(marker);
                 world.is_etcd_isolated = true;
             }
