@@ -24,7 +24,7 @@ use super::location::Location;
 use super::restore_all::{TenantFlags, Tenants};
 use super::source::{Source, count_other_tenants};
 use crate::new_member::{MemberFlags, report, warn_of_restore_without_tenants};
-use crate::restore_target::target_of;
+use crate::restore_target::{target_of, warn_of_ambiguity};
 
 /// The flags of `backup restore`.
 #[derive(Args, Debug)]
@@ -127,6 +127,7 @@ fn restore(args: &RestoreArgs, location: &Location, member: &MemberFlags) -> Res
     if args.tenants.all && !is_exact {
         chain = super::restore_all::chain_with_tenants(location, &found, target, chain)?;
     }
+    warn_of_ambiguity(&found.repository, &chain);
     let mut changes = Changes::of(&found.repository, &chain, target, log_index);
     let file = fetch(&found.repository, &chain.base, &options.data_dir).map_err(|problem| {
         let advice =

@@ -18,6 +18,7 @@ use kontiki_world::{Disk, RealDisk};
 use serde_json::Value;
 use tokio::runtime::Runtime;
 
+use crate::restore_target::warn_of_ambiguity;
 use crate::tenants::Admin;
 use crate::tenants::upload::Restore;
 
@@ -44,6 +45,10 @@ pub fn failure(error: RestoreError) -> Failure {
     Failure::caused_by(error).advising(advice)
 }
 
+fn changes_of(point: &RestorePoint) -> Option<Changes<'_>> {
+    point.changes().inspect(|_| warn_of_ambiguity(&point.repository, &point.chain))
+}
+
 /// Replays the change log, if there is anything to replay, and makes a tenant of the result. `is_complete` says that
 /// the change log is known to have all of the tenant's changes.
 pub fn restore(
@@ -54,7 +59,7 @@ pub fn restore(
     restore: &Restore,
     is_complete: bool,
 ) -> Result<Restored, Failure> {
-    let changes = point.changes();
+    let changes = changes_of(point);
     let bumped = |revision| with_full_bump(runtime, admin, name, point, restore, revision);
     with_file(&point.repository, &point.chain.base, |file| {
         let Some(mut changes) = changes else {
@@ -70,7 +75,7 @@ pub fn restore(
 
 /// Replays the change log into a temporary file. Also says up to which point, if there was anything to replay.
 pub fn read(point: &RestorePoint) -> Result<(SnapshotFile, String), Failure> {
-    let changes = point.changes();
+    let changes = changes_of(point);
     let open = |file: &Path| SnapshotFile::open(file, false, &mut |_| ()).map_err(Failure::caused_by);
     with_file(&point.repository, &point.chain.base, |file| {
         let Some(mut changes) = changes else { return Ok((open(file)?, String::new())) };

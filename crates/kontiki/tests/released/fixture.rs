@@ -53,6 +53,13 @@ impl Fixture {
         told(self.directory.path(), &Vec::from_iter(line.split(' ')))
     }
 
+    /// The same, but it returns the standard error.
+    pub fn warnings(&self, line: &str) -> String {
+        let (status, _, errors) = run(self.directory.path(), &Vec::from_iter(line.split(' ')));
+        assert!(status.success(), "{line}: {errors}");
+        errors
+    }
+
     /// Repeats a command until it succeeds, because tenants and ranges elect their leaders after their member is ready.
     pub fn retry(&self, line: &str) -> String {
         eventually(|| {

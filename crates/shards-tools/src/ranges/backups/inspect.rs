@@ -86,6 +86,7 @@ pub async fn verify(all: Vec<Catalog>, reads_all: bool) -> Result<Answer, Failur
         let Repository { cluster, branch, .. } = found.repository;
         let title = title(&found.repository);
         let times = Window::describe_all(&found.windows());
+        super::source::warn_of_ambiguity(&found.repository).await;
         let host = found.repository.host.clone();
         let read = move || Ok::<_, BackupError>(verify::verify(&found, reads_all, &ProgressLine::default()));
         let Verification { files, problems } = host.unblock(read).await.map_err(restore_failed)?;

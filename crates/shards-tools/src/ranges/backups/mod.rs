@@ -37,6 +37,7 @@ pub async fn run(command: &Command, connection: &Connection) -> Result<Answer, F
             }
             let moment = Moment { backup: moment.backup.map(Timestamp), time: moment.time };
             let mut chosen = source::choose(source, moment, connection).await?;
+            source::warn_of_ambiguity(&chosen.repository).await;
             let cluster = Cluster::open(connection).await?;
             let target = cluster.as_target(Overrides {
                 allows_open_access: *allow_open_access,

@@ -109,6 +109,14 @@ pub async fn last_writer(repository: &Repository) -> Option<NonZeroU64> {
     repository.with(|repository| Ok::<_, BackupError>(repository.heads().last_writer()?)).await.ok().flatten()
 }
 
+/// Even a single backup is combined from the layers of earlier ones.
+pub async fn warn_of_ambiguity(repository: &Repository) {
+    let found = repository.with(|repository| Ok::<_, BackupError>(repository.heads().ambiguity())).await;
+    if let Ok(Some(warning)) = found {
+        eprintln!("WARNING: {}", printable(&warning));
+    }
+}
+
 async fn ambiguous(found: &[Catalog]) -> Failure {
     let mut choices = String::new();
     for catalog in found {
