@@ -12,7 +12,7 @@ use kontiki_kv::OperationError;
 
 use super::error::TenantError;
 use super::host::Host;
-use crate::catalog::{Key, Record};
+use crate::catalog::{Key, Record, State};
 use crate::error::StoreError;
 use crate::store::leases::LEASE_TTL_MAX;
 
@@ -31,11 +31,15 @@ impl Host {
         if keep.is_zero() {
             return Ok(until_ms);
         }
-        let seconds = i64::try_from(keep.as_millis().div_ceil(1_000)).unwrap_or(i64::MAX).min(LEASE_TTL_MAX);
         self.catch_up().await?;
+        self.grant_lease(until_ms, keep).await.map(|()| until_ms)
+    }
+
+    async fn grant_lease(&self, until_ms: u64, keep: Duration) -> Result<(), TenantError> {
+        let seconds = i64::try_from(keep.as_millis().div_ceil(1_000)).unwrap_or(i64::MAX).min(LEASE_TTL_MAX);
         match self.directory().await?.store.lease_grant(lease_of(until_ms), seconds).await {
             // Periods that end in the same millisecond share their lease.
-            Ok(_) | Err(StoreError::Operation(OperationError::LeaseExists)) => Ok(until_ms),
+            Ok(_) | Err(StoreError::Operation(OperationError::LeaseExists)) => Ok(()),
             Err(error) => Err(error.into()),
         }
     }
@@ -44,12 +48,37 @@ impl Host {
     pub(super) async fn purge(self: Arc<Host>) {
         loop {
             self.site.sleep(PURGE_EVERY).await;
-            if self.directory_replica().leader == Some(self.site.identity.member_id)
-                && let Err(error) = self.purge_expired().await
-            {
+            if self.directory_replica().leader != Some(self.site.identity.member_id) {
+                continue;
+            }
+            if let Err(error) = self.purge_expired().await {
                 tracing::debug!(%error, "cannot purge deleted tenants; retrying");
             }
+            if let Err(error) = self.grant_missing_leases().await {
+                tracing::debug!(%error, "cannot measure the retention period of deleted tenants; retrying");
+            }
         }
+    }
+
+    /// Releases before 0.1.4 delete a tenant without a lease.
+    async fn grant_missing_leases(&self) -> Result<(), TenantError> {
+        let now_ms = self.time_of_day_ms(Duration::ZERO);
+        for record in self.records() {
+            let State::Deleted { since_ms, until_ms, .. } = record.state else { continue };
+            // A clock that is behind must not keep a tenant for longer than another period.
+            let left_ms = until_ms.saturating_sub(now_ms.max(since_ms));
+            if left_ms > 0 && !self.has_lease(until_ms).await? {
+                self.grant_lease(until_ms, Duration::from_millis(left_ms)).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The lease is granted before the record is written, so a member that has the record needs no read barrier.
+    async fn has_lease(&self, until_ms: u64) -> Result<bool, TenantError> {
+        let directory = self.directory().await?.store;
+        directory.check_state()?;
+        Ok(directory.reader().lease(lease_of(until_ms)).map_err(StoreError::from)?.is_some())
     }
 
     async fn purge_expired(&self) -> Result<(), TenantError> {
@@ -82,10 +111,7 @@ impl Host {
         let mut expired = Vec::new();
         for record in self.records() {
             let Some(until_ms) = record.expiry_ms().filter(|until_ms| *until_ms <= now_ms) else { continue };
-            // The lease is granted before the record is written, so a member that has the record needs no read barrier.
-            let directory = self.directory().await?.store;
-            directory.check_state()?;
-            if directory.reader().lease(lease_of(until_ms)).map_err(StoreError::from)?.is_none() {
+            if !self.has_lease(until_ms).await? {
                 expired.push(record);
             }
             if expired.len() == PURGED_MAX {

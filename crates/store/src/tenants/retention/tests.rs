@@ -94,3 +94,21 @@ async fn a_wrong_clock_does_not_end_the_retention_period() {
     host.purge_expired().await.unwrap();
     assert!(host.record(before_jump).is_none(), "the operator can still end the period");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tenant_that_was_deleted_without_a_lease_gets_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let clock = Arc::new(WrongClock::default());
+    let lock = Arc::new(DirectoryLock::unshared(dir.path()));
+    let (host, _runtime) = start(dir.path(), &lock, Arc::clone(&clock)).await;
+    host.create("old", &Change::default()).await.unwrap();
+    let id = host.delete("old", HOUR, Which::Latest).await.unwrap().id;
+    let lease = lease_of(host.record(id).unwrap().expiry_ms().unwrap());
+    let directory = host.directory().await.unwrap().store;
+    directory.propose(kontiki_kv::Command::LeaseRevoke { id: lease }).await.unwrap();
+
+    host.grant_missing_leases().await.unwrap();
+    clock.ahead_ms.store(YEAR_MS, Relaxed);
+    host.purge_expired().await.unwrap();
+    assert!(host.record(id).is_some());
+}
