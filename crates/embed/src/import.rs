@@ -248,7 +248,14 @@ impl Imports {
 /// The old cluster has gone on issuing indexes after its export, and so may a cluster from an earlier import of the
 /// same file. The time in microseconds exceeds all of them unless a group averaged a million entries per second.
 pub fn first_index(last_known: Index, now_ms: u64) -> Index {
-    last_known.next().max(Index(now_ms.saturating_mul(1_000)))
+    let by_clock = Index(now_ms.saturating_mul(1_000));
+    if by_clock <= last_known {
+        tracing::warn!(
+            "this node's clock is behind the time of an earlier import or forced recovery, so indexes and fencing tokens \
+             may repeat those of lost commands"
+        );
+    }
+    last_known.next().max(by_clock)
 }
 
 fn write_checkpoint<M>(

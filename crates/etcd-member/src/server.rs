@@ -136,6 +136,14 @@ async fn serve(config: &mut ServerConfig, is_first_start: bool) -> Result<(), Se
         member.until_ready().await;
         tracing::info!(address = joined(&config.listen_client), "ready to serve client requests");
         tracing::info!("serving client traffic");
+        let needs_certificate =
+            config.client_tls.trusted_ca_file.is_some() && config.listen_client.iter().all(|url| url.is_secure());
+        if !needs_certificate && !member.is_auth_enabled() {
+            tracing::warn!(
+                "authentication is disabled and no client certificate is required: whoever can connect, including web \
+                 pages that --cors allows, can read and write the default tenant and list the others"
+            );
+        }
         notify::ready();
         std::future::pending::<()>().await;
     };

@@ -138,6 +138,10 @@ impl<M: BatchMachine> Builder<M> {
         let disk = Arc::clone(&common.states.disk);
         let addresses = Addresses::open(self.peers.clone(), logged, disk, environment.dir.join("addresses"));
         let listener = self.listen.as_deref().map(bind).transpose()?;
+        let address = listener.as_ref().and_then(|listener| listener.local_addr().ok());
+        if let Some(address) = address.filter(|address| tls.is_none() && !address.ip().is_loopback()) {
+            tracing::warn!(%address, "listening without TLS: whoever can reach this address can take part in the cluster");
+        }
         Ok(Prepared { machines, opened, port: Port { listener, tls, addresses } })
     }
 
