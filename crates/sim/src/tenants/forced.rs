@@ -35,6 +35,7 @@ pub fn force(cluster: &mut Cluster<Tenants>) -> Result<bool, Violation> {
     let others = cluster.ids().into_iter().filter(|id| is_merged && *id != member && !random.one_in(3));
     let survivors: Vec<NodeId> = [member].into_iter().chain(others).collect();
     let sound: Vec<NodeId> = survivors.iter().copied().filter(is_sound).collect();
+    forget_shown_before_crashes(cluster);
     let holdings = Holdings::of(cluster, &sound);
     let checked = cluster.subject().world().check();
     checked.map_err(|(property, what)| Violation { property, at: cluster.now(), what })?;
@@ -69,6 +70,17 @@ pub fn force(cluster: &mut Cluster<Tenants>) -> Result<bool, Violation> {
     cluster.act(&Action::Start(Target::Member(member.0)))?;
     holdings.check(cluster, member)?;
     Ok(true)
+}
+
+/// A member can show entries that only the others have synced, and lose them in a crash. It gets them back before it serves again,
+/// but not if the others are lost first.
+fn forget_shown_before_crashes(cluster: &Cluster<Tenants>) {
+    let mut world = cluster.subject().world();
+    let mut shown = std::mem::take(&mut world.shown);
+    shown.retain(|(member, tenant), revision| {
+        world.residents.get(member).is_none_or(|resident| resident.host.replica(*tenant).revision >= *revision)
+    });
+    world.shown = shown;
 }
 
 /// Begins a new history for the checks.

@@ -45,9 +45,8 @@ impl Holdings {
                 if !is_durable(group) || replica.configuration.voters.is_empty() {
                     continue;
                 }
-                let shown = world.shown.get(&(member, record.id)).copied().unwrap_or(0);
                 let revision = holdings.revisions.entry(record.id).or_default();
-                *revision = shown.max(replica.revision).max(*revision);
+                *revision = replica.revision.max(*revision);
                 if is_durable(DIRECTORY) && record.state == State::Serving && !world.doomed.contains(&record.name) {
                     holdings.tenants.insert(record.id, record.name.clone());
                 }

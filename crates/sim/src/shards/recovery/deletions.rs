@@ -83,7 +83,7 @@ pub fn check_removed(scene: &mut Scene<'_, '_>) -> Result<(), Violation> {
     let is_alone =
         |store: Store| store.stores().borrow().iter().filter(|it| it.state != StoreState::Removed).count() == 1;
     let running = scene.driver.site.stores.replicas();
-    let has_lone_store = running.into_iter().filter_map(|(id, _)| scene.driver.site.stores.get(id)).any(is_alone);
+    let has_lone_store = running.into_keys().filter_map(|id| scene.driver.site.stores.get(id)).any(is_alone);
     let timeout = if has_lone_store { PROBATION + REMOVAL_TIME } else { REMOVAL_TIME };
     scene.driver.until(RECLAIMED, timeout, |worker: Arc<Worker>| async move {
         match keyspace_with_leftovers(&worker).await.map_err(|error| error.to_string())? {
