@@ -100,7 +100,7 @@ pub enum StandbyError {
     #[error(
         "the target (--to) is not a standby of the source: check the order of --from and --to, or run `kontiki standby \
          follow`. After a cutover, the former source stays fenced until a follower has made it a standby, which takes a \
-         few seconds with --keep-way-back. To see which side is the standby, run `kontiki standby status`"
+         few seconds with --keep-way-back"
     )]
     NotStandby,
     #[error(

@@ -34,7 +34,7 @@ impl Stores {
             // Without --from, the only store that is named may also be the source of an etcd.
             Ok(status) => {
                 let role = self.source.as_ref().map(|_| Role::Standby);
-                return found(&self.standby, status, role).ok_or(failure(StandbyError::NotStandby));
+                return found(&self.standby, status.clone(), role).ok_or_else(|| not_standby(&status));
             }
             Err(error) => error,
         };
@@ -43,13 +43,27 @@ impl Stores {
             let advice = is_etcd.then(|| "If the standby is an etcd, name its source with --from".to_owned());
             return Err(failure(StandbyError::Call(Side::Standby, error)).advising(advice));
         };
-        let error = match status_of(source).await.map(|status| found(source, status, Some(Role::SourceOfEtcd))) {
-            Ok(Some(found)) => return Ok(found),
-            _ if !is_etcd => StandbyError::Call(Side::Standby, error),
-            Ok(None) => StandbyError::NotStandby,
+        let error = match status_of(source).await {
+            Ok(status) => match found(source, status.clone(), Some(Role::SourceOfEtcd)) {
+                Some(found) => return Ok(found),
+                None if is_etcd => return Err(not_standby(&status)),
+                None => StandbyError::Call(Side::Standby, error),
+            },
+            Err(_) if !is_etcd => StandbyError::Call(Side::Standby, error),
             Err(CallError::Unsupported) => StandbyError::NoKontiki,
             Err(error) => StandbyError::Call(Side::Source, error),
         };
         Err(failure(error))
     }
+}
+
+/// The error for a Kontiki store whose record, if it has one, is of the opposite direction.
+fn not_standby(status: &Status) -> Failure {
+    let advice = match status.record {
+        Some(_) => "The last replication has had the opposite direction: exchange --from and --to to see its state",
+        None => {
+            "The Kontiki store has no record of a replication. `kontiki ctl status` shows whether it has been replaced"
+        }
+    };
+    failure(StandbyError::NotStandby).advising(Some(advice.to_owned()))
 }

@@ -121,7 +121,8 @@ impl<R: Remote> Cutover<'_, R> {
                 return Err(StandbyError::Timeout(format!("waiting for etcd's clients to disconnect ({clients})")));
             }
             if waited >= NEARLY_CURRENT && !std::mem::replace(&mut has_told, true) {
-                pair.say(format!("etcd still has clients ({clients}): switch them to the standby, or stop etcd"));
+                pair.say(format!("etcd still has clients ({clients}): switch them to the standby, or stop etcd. A client that discovers the \
+                     members bypasses any proxy"));
             }
             pair.sleep(Duration::from_millis(20)).await;
         }
