@@ -23,8 +23,8 @@ pub fn branch(shared: &BackupState, lineage: u64, taken: Option<RepositoryName>)
     let fits = |(past, repository): &&(Past, Repository)| match past.fit {
         _ if Some(repository.name) == taken => false,
         Fit::Diverged => false,
-        Fit::Unknown => legacy::branches::is_successor(past, repository, &found),
-        Fit::Likely | Fit::Same => true,
+        Fit::Unknown | Fit::Likely => legacy::branches::may_continue(past, repository, &found),
+        Fit::Same => true,
     };
     match found.iter().filter(fits).max_by_key(|(past, repository)| (past.fit, past.last, repository.name)) {
         Some((_, repository)) => Ok(repository.clone()),
