@@ -60,8 +60,8 @@ impl BackupTokens {
         self.cluster != Some(NO_CLUSTER)
     }
 
-    /// Whether the directory belongs to this cluster. One that no cluster has chosen belongs to the first branch, whose settings
-    /// may already name it.
+    /// Whether the directory can belong to this cluster. One that no cluster has chosen belongs to a first branch, whose settings
+    /// may already name it. [`Host::owns_backup_directory`](crate::tenants::Host::owns_backup_directory) also checks the lineage.
     #[must_use]
     pub fn belongs_to(&self, cluster: ClusterBranch) -> bool {
         self.cluster.map_or(cluster.number == 1, |chooser| chooser == cluster)

@@ -201,7 +201,7 @@ pub fn settings(host: &Host, lineage: u64) -> SavedSettings {
     let mut settings = SavedSettings::of(host);
     let own = own(host, lineage);
     for tenant in settings.tenants.iter_mut().filter(|tenant| tenant.deleted_ms.is_none()) {
-        if !host.backup_tokens(tenant.id).belongs_to(own) {
+        if !host.owns_backup_directory(tenant.id, own) {
             tenant.branch = NO_BRANCH;
         }
     }

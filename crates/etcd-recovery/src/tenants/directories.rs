@@ -108,7 +108,7 @@ impl Directories<'_> {
             let own = cluster_branch::own(&host, lineage);
             let catalog = Catalog { process: &process, host: &host, member_id };
             let ownership = SettingsDirectory::of(&destination, cluster_id, own).heads().ownership(&catalog)?;
-            Ok(ownership != Ownership::Foreign && host.backup_tokens(id).belongs_to(own))
+            Ok(ownership != Ownership::Foreign && host.owns_backup_directory(id, own))
         }))
     }
 
@@ -120,7 +120,7 @@ impl Directories<'_> {
 
     /// Whether the directory was selected before a forced recovery, or before the cluster parted from a copy.
     pub fn is_of_other_branch(&self) -> bool {
-        self.cluster_branch().is_some_and(|own| !self.tokens().belongs_to(own))
+        self.cluster_branch().is_some_and(|own| !self.host.owns_backup_directory(self.record.id, own))
     }
 
     /// Chooses the directory for the next files, and commits that choice if it is new. Returns `None` if

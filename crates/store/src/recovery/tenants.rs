@@ -16,6 +16,7 @@ use super::merge::Merge;
 use super::output::Output;
 use super::report::{Group, GroupReport, Outcome, Report};
 use super::sources::{Checkpoint, Sources, Survivor};
+use crate::backup_tokens::BackupTokens;
 use crate::catalog::{Catalog, DIRECTORY, Key, Limits, Record, STARTED, State};
 use crate::data_dir::StateDir;
 use crate::entry::{Proposal, encode_entry_in};
@@ -254,8 +255,12 @@ impl Recovery<'_> {
             let value = json.expect("these are numbers and texts").into();
             RequestOp::Put(PutRequest { key: key.bytes(), value, ..PutRequest::default() })
         };
-        let success =
-            vec![put(Key::Tenant(id), serde_json::to_vec(&record)), put(Key::Name(name), serde_json::to_vec(&id))];
+        let success = vec![
+            put(Key::Tenant(id), serde_json::to_vec(&record)),
+            put(Key::Name(name), serde_json::to_vec(&id)),
+            // The lost members may still use its first backup directory.
+            put(Key::BackupTokens(id), serde_json::to_vec(&BackupTokens::of_no_cluster())),
+        ];
         let command = Command::Txn(TxnRequest { success, ..TxnRequest::default() });
         encode_entry_in(0, 0, 0, &Proposer::Anonymous, &command, 0)
     }

@@ -50,6 +50,17 @@ impl Host {
         self.catalog().backup_tokens.get(&id).map(|(tokens, _)| tokens.clone()).unwrap_or_default()
     }
 
+    /// Whether this cluster may write to the tenant's present directory, and name it in its settings.
+    ///
+    /// A tenant that has chosen no directory has the first one, in the cluster that created it. After a forced recovery, the lost
+    /// members may return and use that directory, even if it has no file yet.
+    #[must_use]
+    pub fn owns_backup_directory(&self, id: u64, cluster: ClusterBranch) -> bool {
+        let tokens = self.backup_tokens(id);
+        tokens.belongs_to(cluster)
+            && (tokens.cluster.is_some() || self.record(id).is_some_and(|record| self.has_founder_of(&record)))
+    }
+
     /// The random parts of the newest tokens for scheduled settings: the cluster's, and this member's, which may have a
     /// destination of its own. Every cluster with scheduled backups issues one when it starts, so only its own settings have a
     /// file with them. Zero stands for none.

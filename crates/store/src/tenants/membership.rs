@@ -15,7 +15,7 @@ use kontiki_world::before;
 use super::error::TenantError;
 use super::host::Host;
 use super::slot::Slot;
-use crate::catalog::Key;
+use crate::catalog::{Key, Record};
 use crate::data_dir::Identity;
 use crate::mailbox::Request;
 
@@ -173,6 +173,17 @@ impl Host {
         let catalog = self.catalog();
         let stay = cluster.voters.iter().filter(|id| !catalog.leaving.contains(&id.0));
         stay.map(|id| (id.0, cluster.attributes(*id).incarnation.map(|disk| disk.0))).collect()
+    }
+
+    /// Whether one of the disks on which the tenant began is still a member. That is never true after a forced recovery, which
+    /// gives the only remaining member a new incarnation.
+    pub(super) fn has_founder_of(&self, record: &Record) -> bool {
+        let cluster = Arc::clone(&self.roster.borrow().configuration);
+        let disk_of = |member: u64| cluster.attributes(NodeId(member)).incarnation.map(|disk| disk.0);
+        let own = &self.site.identity;
+        // A roster without this member's disk may be from before such a recovery.
+        disk_of(own.member_id) == Some(own.incarnation.0)
+            && record.founders.iter().any(|(member, disk)| disk.is_some() && disk_of(*member) == *disk)
     }
 
     /// Returns when every group has a quorum without this member, as far as the replicas here show. Groups that have none take
