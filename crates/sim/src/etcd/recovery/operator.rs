@@ -244,7 +244,8 @@ impl<'c> Operator<'c> {
     /// While clients write and nothing fails, times between two backups can be restored, with every write before them.
     fn check_change_log(&mut self) -> Result<(), Violation> {
         let deadline = self.cluster.now() + RECOVERY;
-        let mut rounds_with_changes = 0;
+        let mut has_ever_changed = false;
+        let mut missed_rounds = 0;
         while self.cluster.now() < deadline {
             let (branch, leader) = self.leader()?;
             let revision = leader.reader().revision();
@@ -254,18 +255,23 @@ impl<'c> Operator<'c> {
             // A short retention can remove a moment soon after the change log has reached it, so the wait varies.
             let wait = Dice(&mut self.random).millis(500, 8_000);
             self.cluster.run_for(wait)?;
-            rounds_with_changes += u32::from(leader.reader().revision() > revision);
-            let Ok(restored) = self.restore(Choice::Exactly(branch, moment), 1)? else { continue };
+            let has_changed = leader.reader().revision() > revision;
+            has_ever_changed |= has_changed;
+            let Ok(restored) = self.restore(Choice::Exactly(branch, moment), 1)? else {
+                missed_rounds += u32::from(has_changed);
+                continue;
+            };
             let reached = restored.state.version.revision;
             if restored.saved_until >= time && reached < revision && leader.leadership().borrow().is_leader {
                 return Err(self.violation(NOTHING_LOST, format!("{moment} is revision {reached}, after {revision}")));
             }
-            if reached > restored.base_revision || rounds_with_changes == 0 {
+            if reached > restored.base_revision || !has_ever_changed {
                 return Ok(());
             }
+            // A cluster that is over its quota hardly changes, so a backup alone may have everything before the moment.
+            missed_rounds += u32::from(has_changed && revision > restored.base_revision);
         }
-        // A cluster that is over its quota hardly changes, and a backup may happen to follow its last changes at once.
-        match rounds_with_changes > 2 {
+        match missed_rounds > 2 {
             true => Err(self.violation("backups catch up", "no time between two backups can be restored".to_owned())),
             false => Ok(()),
         }
