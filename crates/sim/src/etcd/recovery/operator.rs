@@ -270,6 +270,10 @@ impl<'c> Operator<'c> {
             }
             // A cluster that is over its quota hardly changes, so a backup alone may have everything before the moment.
             missed_rounds += u32::from(has_changed && revision > restored.base_revision);
+            // It may also have filled up before its backups resumed, which leaves no change to check.
+            if !has_changed && reached == revision {
+                missed_rounds = 0;
+            }
         }
         match missed_rounds > 2 {
             true => Err(self.violation("backups catch up", "no time between two backups can be restored".to_owned())),
