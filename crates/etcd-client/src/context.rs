@@ -341,6 +341,14 @@ impl Context {
         self.connect_to(endpoint).await.map_err(|trouble| trouble.text)
     }
 
+    /// Whether a store of a sharded cluster responds at this endpoint. `None` if nothing does. This does not log in.
+    pub async fn is_sharded_store(&self, endpoint: &str) -> Option<bool> {
+        match self.dial(endpoint).await {
+            Ok(_) => Some(false),
+            Err(trouble) => (trouble.cause == Cause::ShardedStore).then_some(true),
+        }
+    }
+
     fn connect_to<'a>(&'a self, endpoint: &'a str) -> LocalBoxFuture<'a, Result<Connection, Trouble>> {
         Box::pin(async move {
             let connection = self.dial(endpoint).await?;

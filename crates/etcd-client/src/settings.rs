@@ -11,7 +11,7 @@ use kontiki_cli::goflags;
 
 use super::endpoints;
 use super::names::Names;
-use super::variables::variable;
+use super::variables::{size, variable};
 
 // The flags of the command line. (This is not a doc comment, because clap would print it as the description of `ctl`.)
 #[derive(Args, Clone, Debug)]
@@ -41,11 +41,11 @@ pub struct Settings {
     /// Close the connection if a keepalive ping is not acknowledged within this time
     #[arg(long, global = true, env = variable("ETCDCTL_KEEPALIVE_TIMEOUT"), default_value = "6s", value_parser = goflags::duration)]
     pub keepalive_timeout: Duration,
-    /// Maximum size of a request, in bytes. 0 applies only the server's limit
-    #[arg(long, global = true, env = variable("ETCDCTL_MAX_REQUEST_BYTES"), default_value_t = 0, hide_default_value = true)]
+    /// Maximum size of a request, such as 2MiB. 0 applies only the server's limit
+    #[arg(long, global = true, env = variable("ETCDCTL_MAX_REQUEST_BYTES"), default_value_t = 0, hide_default_value = true, value_name = "SIZE", value_parser = size)]
     pub max_request_bytes: usize,
-    /// Maximum size of a response, in bytes. 0 means no limit
-    #[arg(long, global = true, env = variable("ETCDCTL_MAX_RECV_BYTES"), default_value_t = 0, hide_default_value = true)]
+    /// Maximum size of a response, such as 64MiB. 0 means no limit
+    #[arg(long, global = true, env = variable("ETCDCTL_MAX_RECV_BYTES"), default_value_t = 0, hide_default_value = true, value_name = "SIZE", value_parser = size)]
     pub max_recv_bytes: usize,
     #[command(flatten)]
     pub login: Login,

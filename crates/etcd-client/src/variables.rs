@@ -96,7 +96,13 @@ fn duration(text: &str) -> Result<(), String> {
 }
 
 fn number(text: &str) -> Result<(), String> {
-    text.parse::<usize>().map(|_| ()).map_err(|_| format!("`{text}` is not a number of bytes"))
+    size(text).map(|_| ())
+}
+
+/// Reads a number of bytes, which may have a unit.
+pub fn size(text: &str) -> Result<usize, String> {
+    let with_unit = || kontiki_cli::units::size::<0, { u64::MAX }>(text).ok()?.try_into().ok();
+    text.parse().ok().or_else(with_unit).ok_or_else(|| format!("`{text}` is not a size such as 4096 or 2MiB"))
 }
 
 fn switch(text: &str) -> Result<(), String> {
@@ -131,7 +137,7 @@ mod tests {
         }
         assert!(warned("ETCDCTL_DIAL_TIMEOUT", "5").contains("ETCDCTL_DIAL_TIMEOUT is ignored: `5` is not a duration"));
         assert!(warned("ETCDCTL_HEX", "perhaps").contains("neither true nor false"));
-        assert!(warned("ETCDCTL_MAX_RECV_BYTES", "1MB").contains("not a number of bytes"));
+        assert!(warned("ETCDCTL_MAX_RECV_BYTES", "much").contains("not a size"));
         assert!(warned("ETCDCTL_CA_FILE", "/ca.pem").contains("did you mean ETCDCTL_CACERT?"));
         assert!(warned("ETCDCTL_NONSENSE", "1").ends_with("is not recognized and has no effect"));
     }

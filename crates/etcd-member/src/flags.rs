@@ -52,7 +52,7 @@ pub fn asked(words: &[String]) -> Result<Asked, FlagError> {
 pub fn read(words: &[String], environment: &[(String, String)]) -> Result<Request, FlagError> {
     let line = words::read(words)?;
     match line.asked {
-        Asked::Help | Asked::HelpAll => return Ok(Request::Help),
+        Asked::HelpShort | Asked::Help | Asked::HelpAll => return Ok(Request::Help),
         Asked::Version => return Ok(Request::Version),
         Asked::Serve | Asked::Check => {}
     }

@@ -14,6 +14,7 @@ use crate::config::report::report;
 use crate::discovery::DiscoveryError;
 use crate::flags::{self, ConfigError, FlagError, Request};
 
+mod first_users;
 pub mod member;
 pub mod ports;
 
@@ -134,11 +135,14 @@ async fn serve(config: &mut ServerConfig, is_first_start: bool) -> Result<(), Se
     crate::restore_mark::end_repetition(&config.data_dir);
     let announced = async {
         member.until_ready().await;
+        if config.identity.enables_auth {
+            first_users::enable_auth(member.store(), &config.identity.administrators).await;
+        }
         tracing::info!(address = joined(&config.listen_client), "ready to serve client requests");
         tracing::info!("serving client traffic");
         let needs_certificate =
             config.client_tls.trusted_ca_file.is_some() && config.listen_client.iter().all(|url| url.is_secure());
-        if !needs_certificate && !member.is_auth_enabled() {
+        if !needs_certificate && !member.store().auth_enabled() {
             tracing::warn!(
                 "authentication is disabled and no client certificate is required: whoever can connect, including web \
                  pages that --cors allows, can read and write the default tenant and list the others"

@@ -1,4 +1,4 @@
-//! The commands for a cluster of the etcd store, and for its files. Each public module is one command.
+//! The commands for a cluster of the etcd store, and for its files. Each public module is one command, except for [`other_store`] and [`member_file`].
 //!
 //! What several commands need is beside them: the [`health`] of a cluster, the [`new_member`] that a restore creates, and the
 //! conversion of [`etcd`]'s files, and a [`remote`] store as a follower sees it.
@@ -16,7 +16,9 @@ mod etcd;
 pub mod export;
 mod health;
 pub mod import;
+pub mod member_file;
 mod new_member;
+pub mod other_store;
 mod password;
 pub mod recover;
 mod remote;

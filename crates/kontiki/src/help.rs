@@ -6,12 +6,9 @@ use clap::Command;
 
 /// The headings, and the commands under each.
 const GROUPS: [(&str, &[&str]); 5] = [
-    (
-        "Commands for the etcd store",
-        &["server", "ctl", "tenant", "backup", "snapshot", "recover", "import", "standby", "export"],
-    ),
+    ("Commands for both stores", &["init", "cert", "status", "doctor", "backup", "recover", "check", "dump"]),
+    ("Commands for the etcd store", &["server", "ctl", "tenant", "snapshot", "import", "standby", "export"]),
     ("Commands for the sharded store", &["store", "ranges"]),
-    ("Commands for both stores", &["doctor", "check", "dump"]),
     ("Commands for evaluation and testing", &["demo", "playground", "bench", "sim"]),
     ("Commands for shell integration and version information", &["completion", "man", "version"]),
 ];

@@ -14,12 +14,15 @@ use kontiki_lab_bench as bench;
 #[cfg(feature = "playground")]
 use kontiki_lab_tools::playground;
 use kontiki_lab_tools::{demo, sim};
+use kontiki_setup::{cert, init};
 use kontiki_shards_tools::{ranges, store};
 
 #[cfg(test)]
 mod compatibility;
+mod either_store;
 mod help;
 mod man;
+mod profile;
 #[cfg(test)]
 mod reference;
 #[cfg(test)]
@@ -49,6 +52,17 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
+    /// Create the certificates, keys and configuration files of a secure cluster
+    ///
+    /// The cluster has mutual TLS, access control and encrypted backups from its first start. Copy each member's
+    /// directory to its machine, and start the service there. The command never overwrites a key.
+    Init(Box<init::InitArgs>),
+    /// Issue, renew and list the certificates of a cluster that `kontiki init` has created
+    Cert(cert::CertArgs),
+    /// Report the health of a cluster, and how to fix any problems
+    ///
+    /// Exit status: 0 if the cluster is healthy
+    Status(either_store::StatusArgs),
     /// Run a member of an etcd-compatible cluster, with etcd's flags and environment variables
     #[command(disable_help_flag = true)]
     Server {
@@ -70,10 +84,12 @@ enum Command {
     Snapshot(Box<ctl::SnapshotArgs>),
     /// Take, list, verify and restore backups in a directory or S3-compatible storage
     Backup(Box<backup_commands::BackupArgs>),
-    /// Recover from permanent quorum loss with the newest surviving copy of every tenant
+    /// Recover from permanent quorum loss
     ///
-    /// Reads the data directories of the stopped survivors, and creates the data directory of a single-member cluster.
-    /// An interrupted recovery can be repeated.
+    /// For the etcd store, reads the data directories of the stopped survivors, and creates the data directory of a
+    /// single-member cluster with the newest copy of every tenant. An interrupted recovery can be repeated.
+    ///
+    /// For a sharded cluster, pass the IDs of the lost stores instead: see `kontiki ranges recover --help`.
     ///
     /// Exit status: 0 on success, 1 on failure, 3 if the recovery needs --accept-loss
     Recover(Box<recover::RecoverArgs>),
@@ -121,7 +137,12 @@ fn main() -> ExitCode {
         start::Program::Server(words) => start::server(&words),
         start::Program::Commands(words) => {
             let program = command_line();
+            let words = either_store::resolve(words);
             let words = kontiki_cli::order::arrange(words, &program, &["ctl", "snapshot", "bench"]);
+            let words = match profile::expand(words, &program) {
+                Ok(words) => words,
+                Err(failure) => return failure.report(),
+            };
             match program.try_get_matches_from(&words).and_then(|matches| Arguments::from_arg_matches(&matches)) {
                 Ok(arguments) => run(arguments.command),
                 Err(error) => start::refuse(error, &words[1..], &command_line()),
@@ -131,11 +152,14 @@ fn main() -> ExitCode {
 }
 
 fn command_line() -> clap::Command {
-    help::grouped(Arguments::command())
+    help::grouped(profile::with_flags(Arguments::command()))
 }
 
 fn run(command: Command) -> ExitCode {
     match command {
+        Command::Init(args) => init::run(&args),
+        Command::Cert(args) => cert::run(&args),
+        Command::Status(_) => unreachable!("`either_store` has chosen the command of one store"),
         Command::Server { flags } => start::server(&flags),
         Command::Store(args) => store::run(&args),
         Command::Ranges(args) => ranges::run(&args),

@@ -65,6 +65,7 @@ pub fn program(name: &OsStr, words: Vec<OsString>) -> Program {
 /// Runs a member, or prints information such as the help.
 pub fn server(words: &[String]) -> ExitCode {
     match flags::asked(words) {
+        Ok(Asked::HelpShort) => print(flags::help::help_short().as_bytes()),
         Ok(Asked::Help) => print(flags::help().as_bytes()),
         Ok(Asked::HelpAll) => print(flags::help::help_all().as_bytes()),
         Ok(Asked::Version) => print(version::text().as_bytes()),

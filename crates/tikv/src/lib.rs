@@ -26,6 +26,8 @@ pub use kontiki_rpc_server::Limits;
 #[doc(hidden)]
 pub use remote::TikvCluster;
 pub use remote::{Remote, client};
+#[doc(hidden)]
+pub use serve::serve_with_administrator;
 pub use serve::{ServerOptions, serve, serve_waiting, serve_with_limits};
 
 /// Runs the example in the README as a test.

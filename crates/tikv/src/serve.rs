@@ -48,7 +48,22 @@ pub async fn serve_with_limits(
     limits: Limits,
     shutdown: impl Future<Output = ()>,
 ) -> io::Result<()> {
-    let serving = begin(store, options, limits)?;
+    serve_with_administrator(store, options, limits, None, shutdown).await
+}
+
+/// As [`serve_with_limits`], with the common name of the only client that is admitted until permissions exist.
+///
+/// # Errors
+/// If the listener cannot be used.
+#[doc(hidden)]
+pub async fn serve_with_administrator(
+    store: Store,
+    options: ServerOptions,
+    limits: Limits,
+    administrator: Option<String>,
+    shutdown: impl Future<Output = ()>,
+) -> io::Result<()> {
+    let serving = begin(store, options, limits, administrator)?;
     shutdown.await;
     serving.end(STOP_TIMEOUT).await;
     Ok(())
@@ -56,9 +71,11 @@ pub async fn serve_with_limits(
 
 /// A future is compiled in the crate that makes a trait object of it. Without this, that would be the crate of each caller.
 #[inline(never)]
-fn begin(store: Store, options: ServerOptions, limits: Limits) -> io::Result<Serving> {
+fn begin(store: Store, options: ServerOptions, limits: Limits, administrator: Option<String>) -> io::Result<Serving> {
     let mut serving = Serving::default();
-    let server = Arc::new(Server::new(store, options.tls.clone(), options.connector, options.console, &serving));
+    let server =
+        Arc::new(Server::new(store, options.tls.clone(), options.connector, options.console, administrator, &serving));
+    serving.run(Box::pin(crate::access::initial::grant(Arc::clone(&server))));
     serving.run(server.store.tend(server.client.clone()));
     #[cfg(feature = "console")]
     if server.console {

@@ -1,4 +1,4 @@
-//! The flags `--admin-cert-cn` and `--require-tenant`, and what strict identity mode needs from the TLS flags.
+//! The flags `--admin-cert-cn`, `--enable-auth` and `--require-tenant`, and what strict identity mode needs from the TLS flags.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -19,6 +19,8 @@ pub struct IdentitySettings {
     pub administrators: BTreeSet<String>,
     /// Reject requests for the data of the default tenant.
     pub requires_tenant: bool,
+    /// Enable authentication at startup, with the administrators as its first users.
+    pub enables_auth: bool,
 }
 
 impl IdentitySettings {
@@ -30,7 +32,11 @@ impl IdentitySettings {
         if let Some(name) = administrators.iter().find(|name| is_tenant_certificate(name)) {
             return Err(value_error(FLAG, format!("{name:?} names a tenant, so it cannot be an administrator")));
         }
-        Ok(IdentitySettings { administrators, requires_tenant: settings.switch("require-tenant") })
+        let enables_auth = settings.switch("enable-auth");
+        if enables_auth && administrators.is_empty() {
+            return Err(value_error("enable-auth", "requires --admin-cert-cn, which names the first users"));
+        }
+        Ok(IdentitySettings { administrators, requires_tenant: settings.switch("require-tenant"), enables_auth })
     }
 
     /// In strict identity mode, checks that every client can present a certificate.

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use super::{Effect, Flag, Kind, table, unused};
+use super::{Effect, Flag, Kind, find, table, unused};
 
 /// Column of the descriptions, and the width of the text.
 const TEXT_COLUMN: usize = 38;
@@ -17,16 +17,60 @@ Usage: kontiki server [FLAGS]      (the `server` subcommand is optional)
 Kontiki accepts etcd's flags, with either one or two dashes. Each flag can also be set with an environment variable
 (ETCD_DATA_DIR for --data-dir) or in a configuration file (--config-file). A flag takes precedence over its environment
 variable. To disable a boolean flag that defaults to true, use --NAME=false. A TIME value is a duration with a unit,
-such as 500ms, 10s or 1h30m.
+such as 500ms, 10s or 1h30m. A SIZE is a number of bytes, or has a unit, such as 8GiB.
 
 Example: kontiki server --name m0 --data-dir /var/lib/kontiki
 
 These flags print information and exit instead of starting a member:
+  -h                                  Show the most important flags
   --help                              Show the flags that have an effect
   --help-all                          Show all flags, including etcd flags that have no effect in Kontiki
   --version                           Show the version
   --check-config                      Validate the configuration and print it as a configuration file
 ";
+
+/// The flags of `-h`, in groups.
+const ESSENTIAL: [(&str, &[&str]); 4] = [
+    (
+        "Member",
+        &[
+            "config-file",
+            "name",
+            "data-dir",
+            "listen-client-urls",
+            "advertise-client-urls",
+            "listen-peer-urls",
+            "initial-advertise-peer-urls",
+        ],
+    ),
+    ("Cluster", &["initial-cluster", "initial-cluster-state"]),
+    (
+        "Security",
+        &[
+            "cert-file",
+            "key-file",
+            "trusted-ca-file",
+            "client-cert-auth",
+            "peer-cert-file",
+            "peer-key-file",
+            "peer-trusted-ca-file",
+        ],
+    ),
+    ("Storage and backups", &["quota-backend-bytes", "auto-compaction-retention", "backup-to", "backup-age-key-file"]),
+];
+
+/// The text of `-h`.
+pub fn help_short() -> String {
+    let mut text =
+        "Run a member of an etcd-compatible cluster. `kontiki init` writes a secure configuration for you.\n\n\
+                    Usage: kontiki server [FLAGS]\n"
+            .to_owned();
+    for (title, names) in ESSENTIAL {
+        let flags: Vec<Flag> = names.iter().map(|name| *find(name).expect("the flag is in the table")).collect();
+        group(&mut text, title, &flags);
+    }
+    text + "\nUse --help to see all flags, and --check-config to validate a configuration.\n"
+}
 
 /// The text of `--help`.
 pub fn help() -> String {
@@ -69,6 +113,8 @@ pub fn takes(flag: &Flag) -> &'static str {
     match flag.kind {
         Kind::Bool | Kind::Anything => "",
         Kind::Duration => "TIME",
+        Kind::Unsigned | Kind::Signed if ends(&["-bytes"]) => "SIZE",
+        Kind::Unsigned if ends(&["heartbeat-interval", "election-timeout", "auth-token-ttl"]) => "TIME",
         Kind::Unsigned | Kind::Signed => "NUMBER",
         Kind::List if ends(&["-urls", "-endpoints"]) => "URLS",
         Kind::List => "LIST",

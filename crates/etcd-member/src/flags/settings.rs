@@ -8,7 +8,7 @@ use kontiki_cli::{ConfigError, value_error};
 use super::error::FlagError;
 use super::flag::{Effect, Flag, Kind};
 use super::lookup::{all, find};
-use super::value::{Value, bool_of, with_unit};
+use super::value::{Value, bool_of, read_value};
 use super::{file, table};
 
 /// Where a value came from.
@@ -55,16 +55,13 @@ impl Settings {
         if text.is_empty() && !matches!(flag.kind, Kind::Text | Kind::Anything) {
             return Ok(());
         }
-        match (Value::read(flag.kind, text), flag.effect) {
+        match (read_value(flag, text), flag.effect) {
             (Ok(value), _) => self.set(flag, value, source, origin),
             (Err(_), Effect::Idle(why)) => {
                 self.warn(format!("{origin} has no effect: {why}"));
                 Ok(())
             }
-            (Err(expected), _) => {
-                let expected = with_unit(flag, expected);
-                Err(FlagError::Value { origin: origin.to_owned(), text: text.to_owned(), expected })
-            }
+            (Err(expected), _) => Err(FlagError::Value { origin: origin.to_owned(), text: text.to_owned(), expected }),
         }
     }
 

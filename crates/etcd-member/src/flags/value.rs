@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use kontiki_cli::goflags::duration_of;
+use kontiki_cli::units::size;
 
 use super::{Flag, Kind};
 
@@ -40,13 +41,27 @@ impl Value {
     }
 }
 
-/// Adds the unit to an error of [`Value::read`], if the flag takes a size.
-pub fn with_unit(flag: &Flag, expected: String) -> String {
-    if flag.name.ends_with("-bytes") {
-        format!("{expected} (a number of bytes, without a unit: 1 GiB is 1073741824)")
-    } else {
-        expected
+/// Reads the value of a flag. Where etcd takes a plain number for a size or a time, the number may also have a unit.
+pub fn read_value(flag: &Flag, text: &str) -> Result<Value, String> {
+    let plain = Value::read(flag.kind, text);
+    if plain.is_ok() || !matches!(flag.kind, Kind::Unsigned | Kind::Signed) {
+        return plain;
     }
+    match flag.name {
+        name if name.ends_with("-bytes") => {
+            size::<0, { i64::MAX as u64 }>(text).map(|bytes| Value::Number(bytes.cast_signed()))
+        }
+        "heartbeat-interval" | "election-timeout" => multiple_of(text, Duration::from_millis(1), "milliseconds"),
+        "auth-token-ttl" => multiple_of(text, Duration::from_secs(1), "seconds"),
+        _ => plain,
+    }
+}
+
+fn multiple_of(text: &str, unit: Duration, unit_name: &str) -> Result<Value, String> {
+    let nanoseconds = duration_of(text).ok().map(|duration| duration.as_nanos());
+    let count = nanoseconds.filter(|it| it.is_multiple_of(unit.as_nanos())).map(|it| it / unit.as_nanos());
+    let number = count.and_then(|count| i64::try_from(count).ok());
+    number.map(Value::Number).ok_or_else(|| format!("expected a whole number of {unit_name}, or a duration such as 5s"))
 }
 
 /// Accepts the spellings of true and false in Go's flag package and in YAML.
@@ -98,6 +113,24 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
+
+    #[test]
+    fn sizes_and_times_may_have_units() {
+        let read = |name, text| read_value(super::super::find(name).unwrap(), text);
+        for (name, text, number) in [
+            ("quota-backend-bytes", "8GiB", 8 << 30),
+            ("quota-backend-bytes", "-1", -1),
+            ("max-request-bytes", "1.5MiB", 3 << 19),
+            ("election-timeout", "1000", 1000),
+            ("election-timeout", "1.1s", 1100),
+            ("auth-token-ttl", "5m", 300),
+        ] {
+            assert_eq!(read(name, text), Ok(Value::Number(number)), "{name} {text}");
+        }
+        for (name, text) in [("auth-token-ttl", "500ms"), ("election-timeout", "1GiB"), ("max-txn-ops", "1K")] {
+            assert!(read(name, text).is_err(), "{name} {text}");
+        }
+    }
 
     #[test]
     fn kinds_refuse_what_they_are_not() {

@@ -11,6 +11,8 @@ pub enum Asked {
     Serve,
     /// Whether a member would start with these settings.
     Check,
+    /// The most important flags.
+    HelpShort,
     /// The flags that have an effect.
     Help,
     /// All flags.
@@ -47,7 +49,8 @@ pub fn read(words: &[String]) -> Result<Line, FlagError> {
             None => (bare, None),
         };
         let asked = match name {
-            "h" | "help" => Some(Asked::Help),
+            "h" => Some(Asked::HelpShort),
+            "help" => Some(Asked::Help),
             "help-all" => Some(Asked::HelpAll),
             "version" | "V" => Some(Asked::Version),
             "check-config" => Some(Asked::Check),
@@ -56,7 +59,7 @@ pub fn read(words: &[String]) -> Result<Line, FlagError> {
         if let Some(asked) = asked {
             line.asked = asked;
             match asked {
-                Asked::Help | Asked::HelpAll | Asked::Version => return Ok(line),
+                Asked::HelpShort | Asked::Help | Asked::HelpAll | Asked::Version => return Ok(line),
                 Asked::Serve | Asked::Check => continue,
             }
         }

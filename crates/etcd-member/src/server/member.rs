@@ -112,9 +112,9 @@ impl Member {
         let _ = self.store.caught_up().wait_for(|caught_up| *caught_up).await;
     }
 
-    /// Whether the default tenant's clients need a user.
-    pub fn is_auth_enabled(&self) -> bool {
-        self.store.auth_enabled()
+    /// The default tenant.
+    pub fn store(&self) -> &Store {
+        &self.store
     }
 
     /// Waits until the store or the server fails, and returns the reason. Never returns if they do not fail.

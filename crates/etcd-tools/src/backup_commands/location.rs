@@ -7,7 +7,7 @@ use clap::Args;
 use kontiki_backups::destination::{Destination, DestinationOptions, responsive_directory};
 use kontiki_backups::flags::{self, DestinationArgs};
 use kontiki_cli::Failure;
-use kontiki_cli::file_kinds::{RANGES_DIRECTORY, refuse_ranges_backup, refuse_store_dir};
+use kontiki_cli::file_kinds::{refuse_ranges_backup, refuse_store_dir};
 use kontiki_etcd_member::flags::Settings;
 
 // How to reach the destination.
@@ -61,18 +61,13 @@ impl Location {
             refuse_store_dir(Path::new(address))?;
             refuse_ranges_backup(Path::new(address))?;
         }
-        let is_sharded = |name: &str| {
-            name.strip_prefix(RANGES_DIRECTORY).is_some_and(|id| id.trim_end_matches('/').parse::<u64>().is_ok())
-        };
         // Both stores may share a destination. A command that writes may be the first one of the etcd store there.
         let directories = if self.flag == "from" {
             destination.list("").map(|listed| listed.directories).unwrap_or_default()
         } else {
             Vec::new()
         };
-        if address.split('/').any(is_sharded)
-            || !directories.is_empty() && directories.iter().all(|name| is_sharded(name))
-        {
+        if crate::other_store::is_of_sharded_store(address, &directories) {
             let text = format!("{address} contains backups of a sharded store, but this command is for the etcd store");
             return Err(Failure::error(text).advising(Some("Use `kontiki ranges backups`.".to_owned())));
         }

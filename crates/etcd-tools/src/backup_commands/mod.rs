@@ -20,7 +20,10 @@ Examples:
   kontiki backup restore --all --config-file /etc/kontiki/kontiki.yaml
 
 `kontiki server --backup-to` takes scheduled backups and writes a change log for point-in-time recovery (PITR).
-S3 credentials are read from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or from the AWS credentials file.";
+S3 credentials are read from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or from the AWS credentials file.
+
+For a sharded cluster, which the profile, the configuration file, the endpoints or the destination identify, the
+subcommands take the flags that `kontiki ranges backups --help` lists.";
 
 /// Take, list, verify and restore backups in a directory or S3-compatible storage
 #[derive(Args, Debug)]

@@ -29,6 +29,7 @@ use serde_json::{Value, json};
 
 use super::list;
 use super::location::LocationFlags;
+use crate::member_file;
 use crate::remote_store::RemoteStore;
 
 /// The flags of `backup now`.
@@ -300,19 +301,16 @@ impl Saved {
 
 /// Takes the address and the certificates from a member's settings, unless flags or variables have changed them.
 fn reach_member(settings: &mut Settings, file: &kontiki_etcd_member::flags::Settings) {
-    let key = ["advertise-client-urls", "listen-client-urls"].into_iter().find(|key| file.is_set(key));
-    if let Some(url) = key.and_then(|key| file.list(key).first()).filter(|_| settings.endpoints == ["127.0.0.1:2379"]) {
+    if let Some(url) = member_file::client_urls(file).first().filter(|_| settings.endpoints == ["127.0.0.1:2379"]) {
         settings.endpoints = vec![url.clone()];
     }
     if !settings.endpoints.iter().all(|endpoint| endpoint.starts_with("https://")) {
         return;
     }
-    let path = |key| Some(file.text(key).to_owned()).filter(|path| !path.is_empty());
     let tls = &mut settings.tls;
-    tls.cacert = tls.cacert.take().or_else(|| path("trusted-ca-file"));
-    // With authorities for its clients, the member asks for a certificate.
-    if tls.cert.is_none() && tls.key.is_none() && path("trusted-ca-file").is_some() {
-        (tls.cert, tls.key) = (path("cert-file"), path("key-file"));
+    tls.cacert = tls.cacert.take().or_else(|| member_file::authority(file));
+    if let Some([cert, key]) = member_file::certificate(file).filter(|_| tls.cert.is_none() && tls.key.is_none()) {
+        (tls.cert, tls.key) = (Some(cert), Some(key));
     }
 }
 

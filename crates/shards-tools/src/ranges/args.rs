@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use clap::builder::{PathBufValueParser, TypedValueParser as _};
 use clap::{Args, Subcommand, ValueEnum, value_parser};
 use kontiki_backups::flags::DestinationArgs;
 use kontiki_backups::time;
@@ -66,6 +67,9 @@ pub(super) struct Connection {
 
 #[derive(Subcommand, Debug)]
 pub(super) enum Command {
+    /// The same as no subcommand. The manual uses `kontiki status`
+    #[command(hide = true)]
+    Status,
     /// List the ranges
     List {
         /// List only the ranges that have a replica on the store with this ID
@@ -187,8 +191,8 @@ pub(super) enum Command {
         key: OsString,
         /// Value to store
         value: OsString,
-        /// Time to live in seconds, after which the key expires. For raw keys only
-        #[arg(long, value_name = "SECONDS", conflicts_with = "txn", value_parser = value_parser!(u64).range(1..))]
+        /// Time to live, such as 90s or 7d, after which the key expires. A plain number means seconds. For raw keys only
+        #[arg(long, value_name = "DURATION", conflicts_with = "txn", value_parser = seconds)]
         ttl: Option<u64>,
         #[command(flatten)]
         form: KeyFlags,
@@ -252,6 +256,7 @@ pub(super) enum Command {
     /// Write a consistent backup of the whole cluster to a single file
     Backup {
         /// File to write, or - for standard output. An existing file is replaced only once the new backup is complete
+        #[arg(value_parser = PathBufValueParser::new().try_map(backup_file))]
         file: PathBuf,
     },
     /// Restore a backup file into an empty cluster. If the restore is interrupted, run it again
@@ -442,7 +447,7 @@ pub(super) struct RightArgs {
     #[arg(long)]
     pub monitor: bool,
     /// Permission to administer the cluster: full access, including taking backups and granting permissions
-    #[arg(long)]
+    #[arg(long = "admin", alias = "steer")]
     pub steer: bool,
 }
 
@@ -556,4 +561,29 @@ pub(super) struct Wait {
 
 fn limit(text: &str) -> Result<Duration, String> {
     duration(text).and_then(|time| if time.is_zero() { Err("must be greater than 0".to_owned()) } else { Ok(time) })
+}
+
+fn seconds(text: &str) -> Result<u64, String> {
+    let time = text.trim().parse().map(Duration::from_secs).or_else(|_| time::span_of(text))?;
+    if time.is_zero() || time.subsec_nanos() != 0 {
+        return Err("must be a whole number of seconds, and at least 1".to_owned());
+    }
+    Ok(time.as_secs())
+}
+
+/// Whoever types `backup verify` does not want all data, unencrypted, in a file named `verify`.
+fn backup_file(path: PathBuf) -> Result<PathBuf, String> {
+    let word = path.to_string_lossy().trim().to_lowercase();
+    let meant = match word.as_str() {
+        "now" | "list" | "verify" | "restore" => format!("kontiki backup {word}"),
+        "ls" | "show" | "status" => "kontiki backup list".to_owned(),
+        "check" => "kontiki backup verify".to_owned(),
+        "create" | "save" => "kontiki backup now".to_owned(),
+        "help" => "kontiki backup --help".to_owned(),
+        _ => return Ok(path),
+    };
+    Err(format!(
+        "this command writes all data to a file. Did you mean `{meant}`? For a file with this name, use ./{}",
+        path.display()
+    ))
 }

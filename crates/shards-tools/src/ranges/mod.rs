@@ -54,8 +54,8 @@ pub fn run(args: &RangesArgs) -> ExitCode {
 
 async fn answer(args: &RangesArgs) -> Result<Answer, Failure> {
     let open = async || Cluster::open(&args.connection).await;
-    let Some(command) = &args.command else { return status::overview(&open().await?).await };
-    match command {
+    match args.command.as_ref().unwrap_or(&Command::Status) {
+        Command::Status => status::overview(&open().await?).await,
         Command::List { store } => status::list(&open().await?, store.map(StoreId)).await,
         Command::Stores => Ok(status::stores(&open().await?).await),
         Command::Zones { accept_fewer: true, .. } => zones::accept_fewer(&open().await?).await,

@@ -103,7 +103,7 @@ pub struct StoreArgs {
     pub cache_bytes: Option<u64>,
     /// How long a range's replicas wait without hearing from their leader before they start an election. Use the same
     /// value on all stores, and at least ten times the network round-trip time [default: 1s]
-    #[arg(long, value_name = "DURATION", value_parser = time::<100>)]
+    #[arg(long, value_name = "DURATION", value_parser = election_timeout)]
     pub election_timeout: Option<Duration>,
     /// How long a request waits for a quorum before it fails. Must be at least twice --election-timeout [default: 10s]
     #[arg(long, value_name = "DURATION", value_parser = time::<200>)]
@@ -137,6 +137,11 @@ pub struct LabelArgs {
     /// Host of this store. Set it when one machine runs several stores, so that replicas are spread across machines
     #[arg(long, value_name = "NAME", value_parser = label)]
     host: Option<String>,
+}
+
+/// As for `kontiki server`, a number without a unit means milliseconds.
+fn election_timeout(text: &str) -> Result<Duration, String> {
+    text.trim().parse::<u64>().map_or_else(|_| time::<100>(text), |millis| time::<100>(&format!("{millis}ms")))
 }
 
 /// Reads how long old versions are kept.

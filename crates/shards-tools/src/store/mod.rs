@@ -11,7 +11,7 @@ use clap::Parser;
 use kontiki_cli::process::{STOP_TIMEOUT, Signals, check_file_limit, end_runtime, runtime};
 use kontiki_cli::{notify, panics, version};
 use kontiki_shards::{Node, NodeError, NodeOptions, StoreId, Waiting};
-use kontiki_tikv::{LIMITS, Limits, ServerOptions, serve_with_limits};
+use kontiki_tikv::{LIMITS, Limits, ServerOptions, serve_with_administrator};
 use tokio::sync::{oneshot, watch};
 
 mod args;
@@ -31,7 +31,8 @@ use kontiki_backups::Host;
 use kontiki_backups::scheduler::Schedule;
 use kontiki_shards_recovery::backup::service;
 pub use line::StoreLine;
-pub(crate) use line::{is_its_file, read_file};
+pub use line::is_its_file;
+pub(crate) use line::read_file;
 use ports::Ports;
 
 /// Why a store did not start, or why it stopped: a text that says what is wrong, where, and what to do.
@@ -156,8 +157,9 @@ async fn serve(args: &StoreArgs, schedule: Option<Schedule>) -> Result<(), Probl
     let backups = schedule.map(run_backups).map(tokio::spawn);
     let (close, closing) = oneshot::channel::<()>();
     let limits = Limits { connections_per_address_max: args.max_connections_per_address.get(), ..LIMITS };
+    let (store, administrator) = (node.store().clone(), args.tls.initial_admin.clone());
     let mut serving =
-        tokio::spawn(serve_with_limits(node.store().clone(), server, limits, async { drop(closing.await) }));
+        tokio::spawn(serve_with_administrator(store, server, limits, administrator, async { drop(closing.await) }));
     let mut is_unfit = false;
     let outcome = tokio::select! {
         () = announce(&node, &address) => unreachable!("it never returns"),

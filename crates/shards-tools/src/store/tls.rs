@@ -22,6 +22,10 @@ pub struct TlsArgs {
     /// Refuse to start without --trusted-ca-file, so that clients always need a certificate
     #[arg(long)]
     client_cert_auth: bool,
+    /// Common name of the first administrator's certificate. If nobody has permissions yet, reject all other clients,
+    /// and grant this name the administrator permission. Requires mutual TLS
+    #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub initial_admin: Option<String>,
     /// Certificate revocation list (CRL): reject clients whose certificates are listed in this file
     #[arg(long, value_name = "FILE")]
     client_crl_file: Option<PathBuf>,
@@ -85,7 +89,7 @@ impl TlsArgs {
         needs(&[own_key], own)?;
         needs(&[&[key, own], &others[..]].concat(), cert)?;
         if self.cert_file.is_none() {
-            return Ok(None);
+            return self.check_initial_admin().map(|()| None);
         }
         let files = TlsFiles {
             cert_file: self.cert_file.clone(),
@@ -97,7 +101,19 @@ impl TlsArgs {
             ..TlsFiles::default()
         };
         let acceptor = self.acceptor(Role::Client, files)?;
+        self.check_initial_admin()?;
         Ok(Some((Arc::new(acceptor), Arc::new(self.client_connector()?))))
+    }
+
+    fn check_initial_admin(&self) -> Result<(), String> {
+        if self.initial_admin.is_some() && self.own_name().is_none() {
+            return Err(
+                "--initial-admin needs --trusted-ca-file and a --cert-file that has a common name, and cannot \
+                        be combined with --allow-plaintext"
+                    .to_owned(),
+            );
+        }
+        Ok(())
     }
 
     fn acceptor(&self, role: Role, files: TlsFiles) -> Result<Acceptor, String> {

@@ -6,9 +6,11 @@
 //! they do with the server's own client has the store's rights, so they check the caller's before.
 //!
 //! - [`requests`] says which right each request needs, and what of its response may be seen;
+//! - [`initial`] protects a new cluster until it has rights;
 //! - [`locks`] lets a caller with few rights get past the locks of others;
 //! - [`settings`] has the values of etcd's API, among which are the rights themselves.
 
+pub(crate) mod initial;
 mod locks;
 mod requests;
 mod settings;
@@ -148,7 +150,8 @@ fn is_store(server: &Server, policy: &Policy, name: &str) -> bool {
 
 impl<'s> Session<'s> {
     fn of(server: &'s Server, policy: &Policy, name: Option<&'s str>) -> Session<'s> {
-        if policy.rights.is_empty() || name.is_some_and(|name| is_store(server, policy, name)) {
+        let is_open = policy.rights.is_empty() && initial::admits(server, name);
+        if is_open || name.is_some_and(|name| is_store(server, policy, name)) {
             return Session { server, name, rights: None };
         }
         let rights = name.and_then(|name| policy.rights.get(name)).cloned().unwrap_or_default();

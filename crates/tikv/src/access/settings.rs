@@ -55,6 +55,10 @@ impl Session<'_> {
     /// Refuses rights that some store would not enforce, or that would lock out the stores or the caller.
     fn check_permissions(&self, policy: &Policy, was_open: bool) -> Result<(), String> {
         if policy.rights.is_empty() {
+            // This store would go on rejecting clients, and would turn access control on again at its next start.
+            if self.initial_administrator.is_some() {
+                return Err("access control cannot be turned off while a store runs with --initial-admin".to_owned());
+            }
             return Ok(());
         }
         let stores = self.store.stores().borrow().clone();
@@ -76,7 +80,7 @@ impl Session<'_> {
             return Ok(());
         }
         let advice = if was_open {
-            "first grant it the permission with `kontiki ranges access grant --steer`"
+            "first grant it the permission with `kontiki ranges access grant --admin`"
         } else {
             "ask another administrator to make this change"
         };

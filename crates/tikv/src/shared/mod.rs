@@ -32,6 +32,8 @@ pub(crate) struct Server {
     acceptor: Option<Arc<Acceptor>>,
     /// Asks all stores how they are.
     examiner: Remote,
+    /// The only client that is admitted while nobody has permissions. Without it, all are.
+    pub(crate) initial_administrator: Option<String>,
     /// True if the console is served.
     pub(crate) console: bool,
     /// Figures for the plots of the console.
@@ -54,6 +56,7 @@ impl Server {
         acceptor: Option<Arc<Acceptor>>,
         connector: Option<Arc<Connector>>,
         console: bool,
+        initial_administrator: Option<String>,
         serving: &Serving,
     ) -> Server {
         let client = crate::remote::client(store.clone(), connector.clone());
@@ -65,6 +68,7 @@ impl Server {
             acceptor,
             connector,
             console,
+            initial_administrator,
             #[cfg(feature = "console")]
             timeline: Arc::default(),
             calls,

@@ -7,7 +7,7 @@ use std::time::Duration;
 use kontiki_cli::settings::yaml::{Entry, Node};
 
 use super::super::tidy::tidy;
-use super::super::value::{Value, integer_of, with_unit};
+use super::super::value::{Value, integer_of, read_value};
 
 use super::super::{Flag, Kind};
 
@@ -37,7 +37,7 @@ pub fn value_of(flag: &Flag, node: Node) -> Result<Found, String> {
     {
         return nanoseconds_of(nanoseconds);
     }
-    let value = Value::read(flag.kind, &tidied.text).map_err(|expected| with_unit(flag, expected))?;
+    let value = read_value(flag, &tidied.text)?;
     Ok(Found { value: Some(value), remark: tidied.remark })
 }
 
@@ -69,7 +69,7 @@ fn list_of(flag: &Flag, parts: Vec<Node>) -> Result<Found, String> {
         Kind::List if texts.iter().any(|text| text.contains("://")) => Value::read(Kind::List, &texts.join(","))?,
         Kind::List => Value::List(texts),
         _ if TEXTS_OF_LISTS.contains(&flag.name) => Value::Text(texts.join(",")),
-        _ if texts.len() == 1 => Value::read(flag.kind, &texts[0])?,
+        _ if texts.len() == 1 => read_value(flag, &texts[0])?,
         _ => return Err("expected a single value".to_owned()),
     };
     Ok(Found { value: Some(value), remark: None })

@@ -162,6 +162,13 @@ pub(super) const TLS: &[Flag] = &[
 ];
 
 pub(super) const AUTH: &[Flag] = &[
+    own(
+        "enable-auth",
+        Bool,
+        "false",
+        "If authentication is disabled in the default tenant when the member starts, enable it. Each name in \
+         --admin-cert-cn becomes a user with the role root and no password. Requires --admin-cert-cn",
+    ),
     used(
         "auth-token",
         Text,

@@ -6,6 +6,7 @@ use kontiki_etcd_client::settings::Settings as ClientSettings;
 use kontiki_etcd_member::flags::Settings;
 
 use super::super::args::Options;
+use crate::member_file;
 
 /// The settings of the file, or why a member would refuse them.
 pub type Config = Result<Settings, String>;
@@ -24,24 +25,18 @@ pub fn complete(client: &mut ClientSettings, config: &Settings, has_endpoints: b
     if has_endpoints {
         return;
     }
-    let named = ["advertise-client-urls", "listen-client-urls"].into_iter().find(|flag| config.is_set(flag));
-    let urls = named.map(|flag| config.list(flag)).unwrap_or_default();
-    if !urls.is_empty() {
-        client.endpoints = urls.iter().map(|url| url.replace("//0.0.0.0:", "//127.0.0.1:")).collect();
-    }
-    let authority = config.text("trusted-ca-file");
-    if client.tls.cacert.is_none() && !authority.is_empty() && urls.iter().any(|url| url.starts_with("https:")) {
-        client.tls.cacert = Some(authority.to_owned());
-    }
-    let asks = config.switch("client-cert-auth") || !authority.is_empty();
-    if asks && client.tls.cert.is_none() && client.tls.key.is_none() && urls.iter().any(|url| url.starts_with("https:"))
-    {
+    let urls = member_file::client_urls(config);
+    if urls.iter().any(|url| url.starts_with("https:")) {
+        let tls = &mut client.tls;
+        tls.cacert = tls.cacert.take().or_else(|| member_file::authority(config));
         // If this user cannot read them, the doctor says that the member requires a certificate.
-        let pairs = [["client-cert-file", "client-key-file"], ["cert-file", "key-file"]];
-        let mut pairs = pairs.into_iter().map(|flags| flags.map(|flag| config.text(flag)));
-        if let Some([cert, key]) = pairs.find(|paths| paths.iter().all(|path| std::fs::File::open(path).is_ok())) {
-            (client.tls.cert, client.tls.key) = (Some(cert.to_owned()), Some(key.to_owned()));
+        let readable = member_file::certificate(config).filter(member_file::is_readable);
+        if let Some([cert, key]) = readable.filter(|_| tls.cert.is_none() && tls.key.is_none()) {
+            (tls.cert, tls.key) = (Some(cert), Some(key));
         }
+    }
+    if !urls.is_empty() {
+        client.endpoints = urls;
     }
 }
 

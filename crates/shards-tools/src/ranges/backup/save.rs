@@ -56,13 +56,6 @@ pub async fn save(cluster: &Cluster, path: &Path) -> Result<Answer, Failure> {
 
     part.as_file().sync_all().map_err(failed)?;
     let mut headline = format!("Saved {}.", name(path));
-    if ["now", "list", "verify", "restore"].iter().any(|word| path.as_os_str() == *word) {
-        headline += &format!(
-            " Note that the argument was treated as a file name. For scheduled backups, use `kontiki ranges backups \
-             {}`.",
-            name(path)
-        );
-    }
     // A refusal would stop the nightly backups of a cluster that was restored, and so has a new ID.
     if let Some(suffix) = suffix {
         let kept = PathBuf::from(OsString::from_iter([path.as_os_str(), suffix.as_ref()]));
