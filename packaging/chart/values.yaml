@@ -158,6 +158,8 @@ antiAffinity: required
 nodeSelector: {}
 tolerations: []
 priorityClassName: ""
+# An existing service account for the pods, such as one with an IAM role for the backup bucket.
+serviceAccountName: ""
 podAnnotations: {}
 podLabels: {}
 clusterDomain: cluster.local

@@ -21,5 +21,6 @@ nodeSelector: { ssd: "true" }
 tolerations:
   - { key: dedicated, operator: Exists }
 priorityClassName: system-cluster-critical
+serviceAccountName: backups
 podAnnotations: { note: "one\n---\ntwo: {{ fail }}" }
 podLabels: { team: "007" }

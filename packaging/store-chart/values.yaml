@@ -73,6 +73,8 @@ antiAffinity: required
 nodeSelector: {}
 tolerations: []
 priorityClassName: ""
+# An existing service account for the pods, such as one with an IAM role for the backup bucket.
+serviceAccountName: ""
 podAnnotations: {}
 clusterDomain: cluster.local
 # Set to true if pods have IPv6 addresses.

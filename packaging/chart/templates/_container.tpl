@@ -13,6 +13,8 @@ env:
   - name: POD_NAME
     valueFrom: { fieldRef: { fieldPath: metadata.name } }
   - { name: ETCD_DATA_DIR, value: /var/lib/kontiki/data }
+  # The root file system is read-only, and a tenant's restore needs as much temporary space as its data.
+  - { name: TMPDIR, value: /var/lib/kontiki }
   - { name: KONTIKI_RESTORE_FINISHED, value: {{ not .Values.restore.enabled | toString | quote }} }
   # With these, `kubectl exec POD -- kontiki ctl …` needs no flags.
   - { name: ETCDCTL_ENDPOINTS, value: {{ include "kontiki.clientUrl" . | quote }} }

@@ -36,6 +36,9 @@ spec:
       annotations: {{ toJson . }}
       {{- end }}
     spec:
+      {{- with .Values.serviceAccountName }}
+      serviceAccountName: {{ toJson . }}
+      {{- end }}
       automountServiceAccountToken: false
       # The variables for a service with a name like etcd would look like settings.
       enableServiceLinks: false

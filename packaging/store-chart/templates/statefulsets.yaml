@@ -39,6 +39,9 @@ spec:
       labels: {{ toJson $labels }}
       annotations: {{ $values.podAnnotations | default dict | toJson }}
     spec:
+      {{- with $values.serviceAccountName }}
+      serviceAccountName: {{ toJson . }}
+      {{- end }}
       automountServiceAccountToken: false
       enableServiceLinks: false
       securityContext: {{ $values.podSecurityContext | default dict | toJson }}
