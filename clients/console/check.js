@@ -8,11 +8,11 @@
 
 const assert = require('assert');
 const { chromium } = require('playwright-core');
-const { ctl, demo, inState, member, picture, tenant, three, until } = require('./programs.js');
+const { ctl, demo, inState, member, picture, secured, tenant, three, until } = require('./programs.js');
 
 /** Opens a page. It must not have errors, except for members that do not respond. */
-async function open(browser, url) {
-  const page = await browser.newPage();
+async function open(browser, url, options = {}) {
+  const page = await browser.newPage(options);
   page.setDefaultTimeout(20000);
   page.on('pageerror', error => page.problems.push(error.message));
   page.on('console', message => {
@@ -125,6 +125,44 @@ const parts = {
     await page.getByLabel('Password').waitFor();
     await page.reload();
     await page.getByLabel('Password').waitFor();
+    await cluster.end();
+    return page;
+  },
+
+  async 'a secured cluster'(browser) {
+    const cluster = await secured('etcd');
+    await cluster.run('ctl', 'put', 'app/<b>key</b>', 'hello');
+    const clientCertificates = [{ origin: cluster.origin, certPath: `${cluster.admin}/client.crt`, keyPath: `${cluster.admin}/client.key` }];
+    const direct = await open(browser, `${cluster.origin}/ui/`, { ignoreHTTPSErrors: true, clientCertificates });
+    await until('a role without a login', async () => ['Leader', 'Follower'].includes(await role(direct, 'm0')));
+    await direct.close();
+
+    const page = await open(browser, cluster.url);
+    await inState(page, 'Healthy');
+    await page.getByText(/ago, encrypted/).first().waitFor();
+    await page.getByRole('link', { name: 'Keys', exact: true }).click();
+    await page.getByText('app/').first().waitFor();
+    await page.getByRole('link', { name: 'Load' }).click();
+    await until('the busiest prefix', async () => {
+      await cluster.run('ctl', 'get', '<i>hot/key');
+      return page.getByRole('cell', { name: '<i>hot/' }).isVisible();
+    });
+    await page.getByText('on 3 of 3 members').waitFor();
+    await picture(page, 'etcd-load');
+    await page.getByRole('link', { name: 'Overview' }).click();
+    await cluster.members[0].end();
+    await page.getByText('m0 is not responding').last().waitFor();
+    await inState(page, 'Degraded');
+    await cluster.end();
+    return page;
+  },
+
+  async 'a secured sharded cluster'(browser) {
+    const cluster = await secured('sharded');
+    const page = await open(browser, cluster.url);
+    await inState(page, 'Healthy');
+    await cluster.members[0].end();
+    await inState(page, 'Degraded');
     await cluster.end();
     return page;
   },

@@ -1,7 +1,7 @@
 // Starts the programs that the checks need, on free ports of this machine, and ends them.
 'use strict';
 
-const { execFile, spawn } = require('child_process');
+const { execFile, execFileSync, spawn } = require('child_process');
 const fs = require('fs');
 const net = require('net');
 const os = require('os');
@@ -72,6 +72,28 @@ async function three() {
   return Promise.all(peers.map((_, place) => memberOf(peers, place, [])));
 }
 
+/** A cluster of three from `kontiki init`, with the address at which `kontiki console` relays its console. */
+async function secured(store) {
+  const directory = fs.mkdtempSync(path.join(os.tmpdir(), 'kontiki-console-'));
+  const [cluster, backups] = ['cluster', 'backups'].map(name => path.join(directory, name));
+  fs.mkdirSync(backups);
+  // Each member needs three consecutive ports. The system does not hand out ports in this range by itself.
+  const first = 20000 + 9 * Math.floor(Math.random() * 1000);
+  const addresses = [0, 3, 6].map(offset => `127.0.0.1:${first + offset}`);
+  execFileSync(program, ['init', '--in-place', `--store=${store}`, `--dir=${cluster}`, `--backup-to=${backups}`, ...addresses]);
+  const [command, file] = store === 'etcd' ? ['server', 'kontiki.yaml'] : ['store', 'store.yaml'];
+  const members = ['m0', 'm1', 'm2'].map(name => start([command, '--config-file', path.join(cluster, 'members', name, file)]));
+  const admin = path.join(cluster, 'clients', 'admin');
+  const run = (...args) => new Promise(yes => execFile(program, [...args, '--profile', admin], (error, output) => yes(error ? null : output)));
+  await until('a healthy cluster', () => run('status'), 60000);
+  const relay = start(['console', '--no-open', '--profile', admin]);
+  const url = await until('the console', () => /http:\S+\/ui\//.exec(relay.output)?.[0]);
+  return { url, origin: `https://${addresses[0]}`, admin, members, run, async end() {
+    await Promise.all([relay, ...members].map(one => one.end()));
+    fs.rmSync(directory, { recursive: true });
+  } };
+}
+
 /** Waits until a console shows a state. */
 const inState = (page, word) => page.locator('.bar .state', { hasText: word }).waitFor();
 
@@ -93,4 +115,4 @@ const command = name => ({ endpoints }, ...args) => new Promise((yes, no) => {
 
 const [ctl, tenant] = ['ctl', 'tenant'].map(command);
 
-module.exports = { ctl, demo, inState, member, picture, tenant, three, until };
+module.exports = { ctl, demo, inState, member, picture, secured, tenant, three, until };

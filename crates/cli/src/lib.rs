@@ -10,6 +10,7 @@
 //! This crate is internal to the program `kontiki`: its items can change in any version.
 #![allow(missing_docs, rustdoc::private_intra_doc_links)]
 
+pub mod browser;
 mod config_error;
 pub mod disk_speed;
 pub mod doctor;

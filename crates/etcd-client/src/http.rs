@@ -18,6 +18,9 @@ pub use http::Method;
 /// The largest response.
 const BYTES_MAX: usize = 128 << 20;
 
+/// Asks a member to identify the client by its certificate, as it does over gRPC. etcd ignores it.
+pub const IDENTITY_HEADER: &str = "kontiki-identity";
+
 /// The body of a request.
 pub type Body = http_body_util::combinators::UnsyncBoxBody<Bytes, std::io::Error>;
 
@@ -74,11 +77,7 @@ impl Request<'_> {
     ) -> BoxFuture<'a, Result<Response, String>> {
         Box::pin(async move {
             let asked = timeout(self.timeout, async {
-                let mut wire = address.open(None).await?;
-                if let Some(files) = tls {
-                    let connector = Connector::for_http1(files.clone())?;
-                    wire = Box::new(Explained::from(connector.connect(address.host(), wire, self.timeout).await?));
-                }
+                let wire = open(address, tls, self.timeout).await?;
                 self.exchange(wire, &address.uri(false).replace("http://", ""), body).await
             });
             let answered = asked.await.map_err(|_| format!("no response within {:?}", self.timeout))?;
@@ -96,7 +95,7 @@ impl Request<'_> {
         body: Body,
     ) -> Result<Response, Box<dyn Error + Send + Sync>> {
         let head = http::Request::builder().method(&self.method).uri(self.path).header(HOST, host);
-        let mut head = head.header(CONNECTION, "close");
+        let mut head = head.header(CONNECTION, "close").header(IDENTITY_HEADER, "certificate");
         if let Some(bytes) = hyper::body::Body::size_hint(&body).exact() {
             head = head.header(CONTENT_LENGTH, bytes);
         }
@@ -116,6 +115,18 @@ impl Request<'_> {
             clock: date.map(seconds).map(|date| (date - received, date + 1.0 - sent)),
         })
     }
+}
+
+/// Opens a connection for HTTP/1.1, with TLS if there are files for it.
+pub async fn open(
+    address: &Address,
+    tls: Option<&ConnectorFiles>,
+    handshake_timeout: Duration,
+) -> Result<Box<dyn Wire>, Box<dyn Error + Send + Sync>> {
+    let wire = address.open(None).await?;
+    let Some(files) = tls else { return Ok(wire) };
+    let connector = Connector::for_http1(files.clone())?;
+    Ok(Box::new(Explained::from(connector.connect(address.host(), wire, handshake_timeout).await?)))
 }
 
 fn seconds(time: SystemTime) -> f64 {

@@ -15,6 +15,7 @@ use self::connections::ConnectionSettings;
 use self::identity::IdentitySettings;
 use self::tenants::TenantSettings;
 pub use self::tenants::port_range;
+use crate::audit_log::AuditSettings;
 use crate::discovery::Discovery;
 use crate::flags::{ConfigError, Settings, bounded, choice, value_error};
 use crate::traces::TraceSettings;
@@ -161,6 +162,8 @@ pub struct ServerConfig {
     pub peer_tls: TlsFiles,
     /// Where spans of distributed traces go, if anywhere.
     pub traces: Option<TraceSettings>,
+    /// `--audit-log-…`.
+    pub audit: Option<AuditSettings>,
     /// What to log, in which format, and where.
     pub log: LogSettings,
     /// Warnings to log as soon as the logger exists.
@@ -242,6 +245,7 @@ impl ServerConfig {
             client_tls: tls::client(settings)?,
             peer_tls: tls::peer(settings)?,
             traces: TraceSettings::settle(settings)?,
+            audit: AuditSettings::settle(settings, &mut warnings),
             log: log_settings(settings, &mut warnings)?,
             warnings,
             name,

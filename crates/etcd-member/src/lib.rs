@@ -6,6 +6,7 @@
 //! This crate is internal to the program `kontiki`: its items can change in any version.
 #![allow(missing_docs, rustdoc::private_intra_doc_links)]
 
+mod audit_log;
 pub mod config;
 mod discovery;
 pub mod flags;

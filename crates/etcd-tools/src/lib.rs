@@ -1,4 +1,5 @@
-//! The commands for a cluster of the etcd store, and for its files. Each public module is one command, except for [`other_store`] and [`member_file`].
+//! The commands for a cluster of the etcd store, and for its files. Each public module is one command, except for
+//! [`other_store`] and [`member_file`].
 //!
 //! What several commands need is beside them: the [`health`] of a cluster, the [`new_member`] that a restore creates, and the
 //! conversion of [`etcd`]'s files, and a [`remote`] store as a follower sees it.
@@ -8,6 +9,7 @@
 
 pub mod backup_commands;
 pub mod check;
+pub mod console;
 pub mod ctl;
 pub mod doctor;
 mod download;
@@ -29,6 +31,7 @@ mod scope;
 pub mod standby;
 pub mod tenant;
 mod tenants;
+pub mod top;
 mod two_clusters;
 mod unpack;
 

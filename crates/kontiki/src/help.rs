@@ -6,8 +6,11 @@ use clap::Command;
 
 /// The headings, and the commands under each.
 const GROUPS: [(&str, &[&str]); 5] = [
-    ("Commands for both stores", &["init", "cert", "status", "doctor", "backup", "recover", "check", "dump"]),
-    ("Commands for the etcd store", &["server", "ctl", "tenant", "snapshot", "import", "standby", "export"]),
+    (
+        "Commands for both stores",
+        &["init", "cert", "status", "console", "doctor", "backup", "recover", "check", "dump"],
+    ),
+    ("Commands for the etcd store", &["server", "ctl", "tenant", "top", "snapshot", "import", "standby", "export"]),
     ("Commands for the sharded store", &["store", "ranges"]),
     ("Commands for evaluation and testing", &["demo", "playground", "bench", "sim"]),
     ("Commands for shell integration and version information", &["completion", "man", "version"]),

@@ -9,7 +9,9 @@ use kontiki_allocator as _;
 use kontiki_cli::file_kinds::is_store_dir;
 use kontiki_cli::inspect::{CheckArgs, DumpArgs};
 use kontiki_etcd_member::version;
-use kontiki_etcd_tools::{backup_commands, check, ctl, doctor, dump, export, import, recover, standby, tenant};
+use kontiki_etcd_tools::{
+    backup_commands, check, console, ctl, doctor, dump, export, import, recover, standby, tenant, top,
+};
 use kontiki_lab_bench as bench;
 #[cfg(feature = "playground")]
 use kontiki_lab_tools::playground;
@@ -63,6 +65,16 @@ enum Command {
     ///
     /// Exit status: 0 if the cluster is healthy
     Status(either_store::StatusArgs),
+    /// Open the cluster's web console in a browser, using your client certificate
+    ///
+    /// The command relays the browser's requests to the cluster until you stop it, so the browser needs no certificate.
+    /// It listens only on the loopback interface, under a secret URL.
+    Console(Box<console::ConsoleArgs>),
+    /// Show the clients and key prefixes that cause the most load
+    ///
+    /// Counts the requests of all tenants on all members for a moment. Watches and lease keep-alives are not counted. If
+    /// authentication is enabled, this requires the root role.
+    Top(Box<top::TopArgs>),
     /// Run a member of an etcd-compatible cluster, with etcd's flags and environment variables
     #[command(disable_help_flag = true)]
     Server {
@@ -160,6 +172,8 @@ fn run(command: Command) -> ExitCode {
         Command::Init(args) => init::run(&args),
         Command::Cert(args) => cert::run(&args),
         Command::Status(_) => unreachable!("`either_store` has chosen the command of one store"),
+        Command::Console(args) => console::run(*args),
+        Command::Top(args) => top::run(*args),
         Command::Server { flags } => start::server(&flags),
         Command::Store(args) => store::run(&args),
         Command::Ranges(args) => ranges::run(&args),

@@ -14,12 +14,13 @@ use kontiki_setup::profile::Profile;
 
 pub const VARIABLE: &str = "KONTIKI_PROFILE";
 
-const CLIENT_COMMANDS: [&str; 10] =
-    ["status", "ctl", "tenant", "snapshot", "backup", "export", "doctor", "ranges", "recover", "bench"];
+const CLIENT_COMMANDS: [&str; 12] = [
+    "status", "console", "top", "ctl", "tenant", "snapshot", "backup", "export", "doctor", "ranges", "recover", "bench",
+];
 /// These connect to two clusters. The profile is the target's, and only the flag can select it.
 const TRANSFER_COMMANDS: [&str; 2] = ["import", "standby"];
 /// The other commands with `--config-file` read more than the connection from it, and do that themselves.
-const MEMBER_FILE_COMMANDS: [&str; 2] = ["ctl", "tenant"];
+const MEMBER_FILE_COMMANDS: [&str; 3] = ["ctl", "tenant", "top"];
 
 /// The options of the backup destination: the key in a profile, and the flag.
 const DESTINATION_OPTIONS: [(&str, &str); 5] = [

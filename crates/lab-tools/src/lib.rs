@@ -3,8 +3,6 @@
 //! This crate is internal to the program `kontiki`: its items can change in any version.
 #![allow(missing_docs, rustdoc::private_intra_doc_links)]
 
-#[cfg(any(feature = "console", feature = "playground"))]
-mod browser;
 pub mod demo;
 #[cfg(feature = "playground")]
 pub mod playground;

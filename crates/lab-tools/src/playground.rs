@@ -20,7 +20,7 @@ use kontiki_pages::playground::FILES;
 use kontiki_pages::{File, find};
 use tokio::net::TcpListener;
 
-use crate::browser;
+use kontiki_cli::browser;
 
 /// Used unless another program has it. Links to runs then stay valid.
 const PORT: u16 = 2400;

@@ -17,6 +17,8 @@ use crate::memory::StreamTable;
 /// How a client has reached the server.
 #[derive(Debug)]
 pub struct Arrival {
+    /// The client's address. A Unix socket has none.
+    pub address: Option<std::net::SocketAddr>,
     /// True if the connection uses TLS or a Unix socket.
     pub secure: bool,
     /// The common name in the client's verified certificate, if that identifies its user.

@@ -16,6 +16,6 @@ pub(crate) enum ListenerKind {
 }
 
 /// The common name in the client's verified certificate. It identifies the user of a gRPC call. Requests to the JSON
-/// gateway are identified only by their token (CVE-2018-16886). It is stored in the request's extensions.
+/// gateway are identified only by their token (CVE-2018-16886), unless they ask for more. It is stored in the request's extensions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct CommonName(pub(crate) Arc<str>);

@@ -108,6 +108,7 @@ impl Service for Endpoint {
             });
         }
         add_name(&mut request, arrival);
+        self.server.settings.observers.notice(arrival, request.extensions_mut());
         let Some(selection) = Selection::of(self.tenant, self.identifier.identify(arrival), arrival, &mut request)
         else {
             return Box::pin(web::respond(&self.server, self.kind, arrival.secure, request));
@@ -157,6 +158,7 @@ impl Endpoint {
             }));
         }
         add_name(&mut request, arrival);
+        self.server.settings.observers.notice(arrival, request.extensions_mut());
         match Selection::of(self.tenant, self.identifier.identify(arrival), arrival, &mut request) {
             None => {
                 Beginning::DefaultTenant(call::begin(&self.server, unsent, request.map(RequestStream::Direct), respond))

@@ -11,6 +11,7 @@
 //! - `call`: a gRPC call from its headers to its status, and the dispatch to its service, for protobuf and JSON alike.
 //! - `services`: the calls themselves. A service checks a request, asks the store, and builds the response.
 //! - `access`: decides whether a call is allowed.
+//! - `observe`: who does what, for the audit log and `kontiki top`.
 //! - `shared`: what all calls share.
 //! - `metrics`, `grpc`: counters and `/metrics`; messages, metadata and status codes.
 //!
@@ -29,9 +30,11 @@ mod identity;
 mod memory;
 mod methods;
 mod metrics;
+mod observe;
 mod options;
 mod origins;
 mod queue_keys;
+mod ranking;
 mod selection;
 mod serve;
 mod services;
@@ -55,6 +58,7 @@ pub use memory::TENANT_REQUEST_MEMORY_DEFAULT;
 pub use methods::STANDBY_PATH;
 pub use methods::calls;
 pub use metrics::registry::{MetricFamily, MetricKind, metric_families};
+pub use observe::{Audit, AuditLog};
 pub use options::{Console, Feature, ServerOptions, Versions};
 pub use serve::{IdentityOptions, ServeError, TenantOptions, serve, serve_with_tenant_ports, serve_with_tenants};
 pub use services::snapshot::{

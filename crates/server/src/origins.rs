@@ -38,6 +38,7 @@ impl Origins {
         headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, allowed);
         let methods = HeaderValue::from_static("POST, GET, OPTIONS, PUT, DELETE");
         headers.insert(header::ACCESS_CONTROL_ALLOW_METHODS, methods);
+        // `kontiki-identity` must never be listed, or another site could act with the browser's certificate.
         let names = HeaderValue::from_static("accept, content-type, authorization");
         headers.insert(header::ACCESS_CONTROL_ALLOW_HEADERS, names);
     }

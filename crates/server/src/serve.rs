@@ -14,6 +14,7 @@ use crate::endpoint::{Endpoint, connection_settings};
 use crate::identity::Identifier;
 use crate::memory::{Budgets, TENANT_REQUEST_MEMORY_DEFAULT};
 use crate::metrics::Metrics;
+use crate::observe::{Audit, Observers};
 use crate::options::ServerOptions;
 use crate::origins::Origins;
 use crate::shared::{ENVELOPE_BYTES, Server, Settings};
@@ -58,6 +59,7 @@ pub async fn serve_with_tenant_ports(
         connections_max: TENANT_CONNECTIONS_MIN,
         request_memory_bytes: TENANT_REQUEST_MEMORY_DEFAULT,
         identity: IdentityOptions::default(),
+        audit: None,
     };
     serve_with_tenants(store, options, tenants, shutdown).await
 }
@@ -74,6 +76,8 @@ pub struct TenantOptions {
     pub request_memory_bytes: usize,
     /// Which clients may use what.
     pub identity: IdentityOptions,
+    /// Records the writes and the administration of all tenants.
+    pub audit: Option<Audit>,
 }
 
 /// Which clients may use what.
@@ -116,7 +120,8 @@ fn begin(store: Store, mut options: ServerOptions, tenants: TenantOptions) -> Re
         tenants.set_strict();
     }
     let budgets = Budgets::new(tenants.request_memory_bytes, options.request_bytes_max + ENVELOPE_BYTES);
-    let settings = Settings { budgets, administrators, peer_names, requires_tenant, ..settings(&options) };
+    let observers = Arc::new(Observers { audit: tenants.audit, ..Observers::default() });
+    let settings = Settings { observers, budgets, administrators, peer_names, requires_tenant, ..settings(&options) };
     let server = Arc::new(Server::new(store, settings, metrics, serving.stopping()));
     let clients = if options.http_listeners.is_empty() { ListenerKind::Clients } else { ListenerKind::Grpc };
     let connections = TenantConnections::new(tenants.connections_max);
@@ -172,6 +177,7 @@ pub(crate) fn settings(options: &ServerOptions) -> Settings {
         slow_request: options.slow_request,
         features: options.features.clone(),
         traces: options.traces.clone(),
+        observers: Arc::default(),
         budgets: Budgets::new(TENANT_REQUEST_MEMORY_DEFAULT, options.request_bytes_max + ENVELOPE_BYTES),
         administrators: BTreeSet::new(),
         peer_names: BTreeSet::new(),

@@ -614,6 +614,19 @@ const LOGGING: &[Flag] = &[
         "default",
         "Comma-separated log destinations: stderr, stdout or file paths. \"default\" means stderr",
     ),
+    own(
+        "audit-log-file",
+        Text,
+        "",
+        "File to which this member appends a JSON record of each write and administrative request that it serves, or \
+         \"stdout\". The records contain no values or passwords",
+    ),
+    own(
+        "audit-log-prefixes",
+        List,
+        "",
+        "Comma-separated key prefixes. If set, the audit log omits the writes to all other keys",
+    ),
     used(
         "enable-log-rotation",
         Bool,

@@ -13,6 +13,7 @@ use kontiki_store::{
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 
+use crate::audit_log::AuditFile;
 use crate::config::ServerConfig;
 use crate::config::compaction::AutoCompaction;
 use crate::flags::{ConfigError, value_error};
@@ -37,6 +38,7 @@ pub struct Member {
     close_door: oneshot::Sender<()>,
     door_failed: watch::Receiver<Option<String>>,
     traces: Option<Arc<Collected>>,
+    audit: Option<Arc<AuditFile>>,
     backups: Option<BackupService>,
 }
 
@@ -44,6 +46,7 @@ impl Member {
     /// Opens the data and starts the server. A leader may not be known yet.
     pub async fn start(config: &ServerConfig, ports: Ports) -> Result<Member, MemberError> {
         let traces = config.traces.as_ref().map(Collected::start).transpose()?.map(Arc::new);
+        let audit = config.audit.as_ref().map(|settings| AuditFile::start(settings, &config.name)).transpose()?;
         let Ports { client, http, metrics, peer, mut peer_failure, connector } = ports;
         // The flags of a new member say whether it has peers, so it is refused before it contacts them.
         if let Some(error) = peer_failure.take_if(|_| !config.has_data() && config.initial_cluster.len() > 1) {
@@ -94,6 +97,7 @@ impl Member {
             connections_max: connections.per_tenant,
             request_memory_bytes: config.tenants.request_memory_bytes,
             identity,
+            audit: audit.as_ref().map(AuditFile::for_server),
         };
         let serving = kontiki_server::serve_with_tenants(store.clone(), options, tenants, async {
             let _ = closing.await; // a member that is dropped also stops its server
@@ -103,7 +107,7 @@ impl Member {
                 report.send_replace(Some(format!("cannot serve client requests: {error}")));
             }
         });
-        Ok(Member { store, door, close_door, door_failed, traces, backups })
+        Ok(Member { store, door, close_door, door_failed, traces, audit, backups })
     }
 
     /// Waits until this member has caught up with its cluster. From then on, it serves clients.
@@ -140,6 +144,9 @@ impl Member {
             backups.stop().await;
         }
         self.store.stop().await;
+        if let Some(audit) = self.audit {
+            audit.stop().await;
+        }
         if let Some(traces) = self.traces {
             traces.stop().await;
         }

@@ -72,14 +72,19 @@ pub const ALL: &str = "kontiki ctl get '' --prefix --hex";
 #[test]
 fn accidental_deletion() {
     let mut page = Section::page("etcd/runbooks/accidental-deletion.md");
-    let mut drill = Drill::start(1, "backup-to: /var/backups/kontiki\nbackup-changes-interval: 100ms");
+    let backups = "backup-to: /var/backups/kontiki\nbackup-changes-interval: 100ms";
+    let mut drill = Drill::start(1, &format!("{backups}\naudit-log-file: /var/lib/kontiki/audit.log"));
     drill.shell.run(KEYS);
     drill.shell.run("kontiki ctl del app/ --prefix\nkontiki ctl put app/rewritten new");
+
+    let found = drill.shell.until(&drill.filled(0, &page.commands(), &[]), |is_found, _| is_found);
+    let record: Value = serde_json::from_str(&found).unwrap();
 
     let watch = drill.filled(0, &page.commands(), &[("PREFIX", "app/")]);
     let line = drill.shell.start(&watch).line_with(page.quotes(r#""type":1"#));
     let response: Value = serde_json::from_str(&line).unwrap();
     let deletion = response["Events"].as_array().unwrap().iter().find(|event| event["type"] == 1).unwrap();
+    assert_eq!(record[page.quotes("revision")], deletion["kv"]["mod_revision"]);
     let revision = (deletion["kv"][page.quotes("mod_revision")].as_u64().unwrap() - 1).to_string();
     let hex = |text: &str| text.bytes().map(|byte| format!("\\x{byte:02x}")).collect::<String>();
     let expected = drill.shell.run(&format!("{ALL} --rev {revision}")).replace(&hex("old"), &hex("new"));

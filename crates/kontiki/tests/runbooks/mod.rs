@@ -3,11 +3,14 @@
 
 mod backups;
 mod data;
+mod deploy;
 mod drill;
 mod load;
 mod machine;
 mod members;
+mod observers;
 mod page;
+mod secured;
 mod sharded;
 mod shell;
 mod split_brain;

@@ -15,7 +15,6 @@ fn commands_of_the_etcd_store_recognise_a_sharded_store() {
         "ctl endpoint health",
         "ctl status",
         "snapshot save file",
-        "backup now --to backups",
         "export file",
         "bench put",
     ] {
@@ -28,6 +27,11 @@ fn commands_of_the_etcd_store_recognise_a_sharded_store() {
             "{command}: {said}"
         );
     }
+    assert!(told(place, &["status", &endpoints]).contains("1 of 1 store up"));
+    told(place, &["backup", "now", "--to=backups", &endpoints]);
+    assert!(told(place, &["backup", "verify", "--from=backups"]).contains("all intact"));
+    assert!(refused(place, &["ranges", &endpoints, "backup", "verify"]).contains("verify"));
+    assert!(!place.join("verify").exists());
     told(place, &["ranges", &endpoints, "backup", "saved"]);
     store.end(Signal::TERM);
 

@@ -23,7 +23,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use super::cluster::{Action, Row};
 pub use super::command::Page;
 use super::command::action;
-use crate::browser;
+use kontiki_cli::browser;
 
 /// The server, and what it was asked to do.
 pub struct Control {

@@ -1,4 +1,4 @@
-import { fromBase64 } from "./bytes.js";
+import { fromBase64, toBase64 } from "./bytes.js";
 import { refusalOf } from "./messages.js";
 
 /**
@@ -62,16 +62,34 @@ export const user = () => login?.name ?? null;
 
 export const logOut = () => remember(null);
 
+/** True if `kontiki console` serves the page, and forwards its requests to the members. */
+let hasRelay = false;
+
+export const useRelay = () => { hasRelay = true; };
+
 /**
  * Where a member is asked. An empty address is the member that this page comes from.
  *
  * @param {string} address
  * @param {string} path
  */
-const url = (address, path) => (address ? address.replace(/\/$/, "") + path : `..${path}`);
+function url(address, path) {
+  if (!address) return `..${path}`;
+  if (!hasRelay) return address.replace(/\/$/, "") + path;
+  return `../at/${toBase64(address).replaceAll("+", "-").replaceAll("/", "_").replaceAll("=", "")}${path}`;
+}
 
-/** @param {string} address @param {string} path @param {RequestInit} init */
-const send = (address, path, init) => fetch(url(address, path), { cache: "no-store", credentials: "omit", ...init });
+/**
+ * The browser's certificate identifies the user only at the member that this page comes from. No other origin accepts that header.
+ *
+ * @param {string} address
+ * @param {string} path
+ * @param {RequestInit} init
+ */
+function send(address, path, init) {
+  const headers = { ...init.headers, ...(address ? {} : { "kontiki-identity": "certificate" }) };
+  return fetch(url(address, path), { cache: "no-store", credentials: "same-origin", ...init, headers });
+}
 
 /**
  * @param {string} address

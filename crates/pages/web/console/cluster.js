@@ -9,6 +9,7 @@ import { memberError } from "./messages.js";
  * @property {boolean} writes buttons may change the cluster
  * @property {boolean} gateway
  * @property {boolean} [demo] the page comes from `kontiki demo`
+ * @property {boolean} [relay] the page comes from `kontiki console`
  * @property {string[]} [members] where to begin, if the page comes from no member
  *
  * @typedef {object} Status
@@ -36,6 +37,7 @@ import { memberError } from "./messages.js";
  * @property {import("./api.js").Raft | null} raft of leaders, and of members that know none
  * @property {string} trouble why there is no status; empty while that is not known
  * @property {boolean} wasReached
+ * @property {number} misses how many questions in a row it has not answered
  * @property {boolean} isAsked
  * @property {import("./figures.js").Figures | null} figures
  */
@@ -93,7 +95,7 @@ export function createCluster(settings) {
       const list = await ask("/v3/cluster/member/list", { linearizable: false });
       const before = new Map(members.map((member) => [member.id, member]));
       members = (list.members ?? []).map((/** @type {any} */ one) => Object.assign(before.get(one.ID) ?? {
-        address: null, status: null, raft: null, trouble: "", wasReached: false, isAsked: false, figures: null,
+        address: null, status: null, raft: null, trouble: "", wasReached: false, misses: 0, isAsked: false, figures: null,
       }, {
         id: one.ID, name: one.name ?? "", peerUrls: one.peerURLs ?? [], clientUrls: one.clientURLs ?? [], learner: !!one.isLearner,
       })).sort((/** @type {Member} */ a, /** @type {Member} */ b) => a.name.localeCompare(b.name, "en", { numeric: true }));
@@ -130,14 +132,14 @@ export function createCluster(settings) {
         member.status = status(answer);
         member.figures = figures(metrics.text, member.figures);
         member.raft = ["0", member.id].includes(member.status.leader) ? await raft(address) : null;
-        Object.assign(member, { address, trouble: "", wasReached: true });
+        Object.assign(member, { address, trouble: "", wasReached: true, misses: 0 });
         return;
       } catch (error) {
         if (error instanceof ApiError && error.kind === "slept") return;
         member.trouble = error instanceof Error ? error.message : String(error);
       }
     }
-    Object.assign(member, { status: null, figures: null, raft: null });
+    Object.assign(member, { status: null, figures: null, raft: null, misses: member.misses + 1 });
     if (member.address) member.address = null; // it may have moved
   }
 
@@ -192,7 +194,9 @@ export function createCluster(settings) {
       if (user()) return false;
       // Without a majority this has no answer, and the next question shows whether a login is needed.
       const answer = await ask("/v3/auth/status", {}, 1000).catch(() => null);
-      return !!answer?.enabled;
+      if (!answer?.enabled) return false;
+      // A client certificate can identify the user too.
+      return ask("/v3/maintenance/status").then(() => false, (error) => error instanceof ApiError && error.kind !== "away");
     },
   };
 }

@@ -65,6 +65,11 @@ function count(text, at, before) {
     processor: value("process_cpu_seconds_total"),
     log: value("kontiki_log_bytes"),
     repaired: value("kontiki_mended_total"),
+    backups: {
+      isScheduled: value("kontiki_backup_interval_seconds") > 0,
+      latest: value("kontiki_backup_last_success_timestamp_seconds"),
+      isEncrypted: value("kontiki_backup_encryption_enabled") > 0,
+    },
     peers,
     tenants: value("kontiki_tenants") + value("kontiki_tenants_deleted") > 0 ? tenants(samples) : null,
   };

@@ -119,6 +119,8 @@ export function createHistory(cluster) {
 
   function add() {
     if (!cluster.members().some((member) => member.status) && !points.length) return;
+    // One missed poll may be this browser's fault, so only the second is recorded as an outage.
+    if (cluster.members().some((member) => member.wasReached && member.misses === 1)) return;
     if (!points.length) recall();
     const now = Date.now() / 1000;
     points.push(pointOf(now, cluster.members().flatMap((member) => member.figures?.recent ?? []), cluster.leader()?.status?.term ?? 0));

@@ -1,13 +1,14 @@
 import { el, set } from "./common/dom.js";
 import { icon } from "./common/icons.js";
 import { themeButton } from "./common/theme.js";
-import { logOut, user, whenLoginIsNeeded } from "./api.js";
+import { logOut, useRelay, user, whenLoginIsNeeded } from "./api.js";
 import { createCluster } from "./cluster.js";
 import { createDemo, keyOfDemo } from "./demo.js";
 import { followHealth } from "./health.js";
 import { createHistory } from "./history.js";
 import { createKeys } from "./keys.js";
 import { createLeases } from "./leases.js";
+import { createLoad } from "./load.js";
 import { createLogin } from "./login.js";
 import { createMember } from "./member.js";
 import { createOverview } from "./overview.js";
@@ -33,8 +34,8 @@ import { createVerdict } from "./verdict.js";
  */
 
 /** @type {Record<string, (context: Context, argument: string) => View>} */
-const VIEWS = { "": createOverview, member: createMember, keys: createKeys, leases: createLeases, tenants: createTenants };
-const LINKS = { "": "Overview", keys: "Keys", leases: "Leases", tenants: "Tenants" };
+const VIEWS = { "": createOverview, member: createMember, keys: createKeys, leases: createLeases, load: createLoad, tenants: createTenants };
+const LINKS = { "": "Overview", keys: "Keys", leases: "Leases", load: "Load", tenants: "Tenants" };
 
 /** @param {string} id */
 const place = (id) => /** @type {HTMLElement} */ (document.getElementById(id));
@@ -142,6 +143,7 @@ async function start() {
       "The console requires the JSON gateway, which is disabled on this member (--enable-grpc-gateway)."));
     return;
   }
+  if (found.relay) useRelay();
   const cluster = createCluster(found);
   const demo = found.demo ? createDemo(key) : null;
   const page = build({ cluster, history: createHistory(cluster), demo, writes: found.writes });

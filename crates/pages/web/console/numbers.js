@@ -34,6 +34,11 @@ const ROWS = [
     return recent ? `${rate(recent.reads / recent.seconds)} /s` : null;
   }],
   ["Data", "Size of the state on disk and in memory.", ({ member }) => member.status && size(member.status.size)],
+  ["Latest backup", "Age of the newest verified full backup that this member knows of.", ({ member }) => {
+    const backups = member.figures?.backups;
+    if (!backups?.isScheduled) return backups ? "Not scheduled" : null;
+    return backups.latest ? `${span(Date.now() / 1000 - backups.latest, 1)} ago, ${backups.isEncrypted ? "encrypted" : "not encrypted"}` : null;
+  }],
   ["Memory", "Resident memory of the process.", ({ member }) => (member.figures?.memory ? size(member.figures.memory) : null)],
   ["Uptime", "Time since the process started.", ({ member }) =>
     member.figures?.started ? span(Date.now() / 1000 - member.figures.started, 1) : null],

@@ -161,6 +161,7 @@ async fn enter(raw: PlainSocket, client: Option<SocketAddr>, port: &Port) -> Opt
         Some(_) | None => (Socket::from(raw), ClientCertificate::default()),
     };
     let arrival = Arrival {
+        address: client,
         secure: socket.is_tls() || socket.is_path(),
         common_name: certificate.user,
         certificate_name: certificate.name,

@@ -8,11 +8,12 @@ use kontiki_api::rpc;
 use kontiki_kv::{self as kv, Access, KeyRange, Need, OperationError, check};
 use tonic::Status;
 
+use crate::observe::Describe;
 use crate::shared::Settings;
 use crate::{convert, errors, queue_keys};
 
 /// A request that knows which permissions it needs.
-pub(crate) trait NeedsPermission {
+pub(crate) trait NeedsPermission: Describe {
     /// The needed permissions. An empty list means that the rule of the method does not depend on the request. If the
     /// rule does depend on it, an empty list refuses the call.
     fn needs(&self, settings: &Settings) -> Result<Vec<Need>, Status>;

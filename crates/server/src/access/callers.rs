@@ -2,11 +2,15 @@
 
 use std::sync::Arc;
 
-use http::{Extensions, Request};
+use http::{Extensions, HeaderMap, Request};
 use kontiki_store::{Caller, TokenText};
 
 use crate::arrival::CommonName;
 use crate::grpc;
+
+/// With the value `certificate`, an HTTP client asks to be identified as over gRPC. Browsers present their certificate for any
+/// site's requests, but send this header only for the member's own pages, because no CORS response allows it.
+const IDENTITY_HEADER: &str = "kontiki-identity";
 
 /// The caller of a gRPC call.
 pub(crate) fn caller<B>(request: &Request<B>) -> Caller {
@@ -15,8 +19,18 @@ pub(crate) fn caller<B>(request: &Request<B>) -> Caller {
 }
 
 /// The caller of a call through the JSON gateway. Only the token counts, whatever certificate the connection has.
-pub(crate) fn gateway_caller(token: Option<TokenText>) -> Caller {
+pub(super) fn gateway_caller(token: Option<TokenText>) -> Caller {
     Caller { token, common_name: None, via_gateway: true }
+}
+
+/// The caller of an HTTP request, who may have asked to be identified by its certificate.
+pub(crate) fn web_caller(headers: &HeaderMap, extensions: &Extensions) -> Caller {
+    let token = grpc::token(headers);
+    if headers.get(IDENTITY_HEADER).is_none_or(|value| value != "certificate") {
+        return gateway_caller(token);
+    }
+    let common_name = extensions.get::<CommonName>().map(|name| Arc::clone(&name.0));
+    Caller { token, common_name, via_gateway: false }
 }
 
 /// True if the connection's certificate has a common name. The gateway must not use it as a user's name.

@@ -24,6 +24,7 @@ pub(crate) async fn administrator(server: &Server, verb: &http::Method, path: &s
         return Ok(());
     }
     let subject = server.store.recognize(&server.caller).await.map_err(errors::operation)?;
+    server.observe(|call| call.set_user(&subject.user));
     let permitted = server.store.permit(&subject, &[Need::Root]).await.map_err(|failure| server.read_failed(failure));
     match &permitted {
         Ok(()) if verb == http::Method::GET => {}
@@ -49,7 +50,7 @@ use crate::methods::Method;
 use crate::shared::Server;
 
 pub(crate) use asks::{NeedsPermission, NoRequest};
-pub(crate) use callers::{caller, gateway_caller, is_certified};
+pub(crate) use callers::{caller, is_certified, web_caller};
 use rules::{Rule, rule};
 pub(crate) use standing::Permit;
 
@@ -115,6 +116,7 @@ pub(crate) async fn admit(
     method: Method,
     request: &(dyn NeedsPermission + Sync),
 ) -> Result<Pass, Status> {
+    server.observe(|call| call.set_subject(request.subject()));
     if !server.store.auth_enabled() {
         return Ok(Pass::Open);
     }
@@ -132,6 +134,7 @@ async fn decide(server: &Server, method: Method, request: &(dyn NeedsPermission 
         audit::refused(method, "", &needs, &refusal.to_string());
         errors::operation(refusal)
     })?;
+    server.observe(|call| call.set_user(&subject.user));
     if needs.is_empty() {
         audit::refused(method, &subject.user, &needs, "cannot determine the permissions that the request requires");
         return Err(errors::operation(OperationError::PermissionDenied));

@@ -12,6 +12,7 @@ use kontiki_store::{
 };
 use tokio::sync::watch;
 
+use super::callers::gateway_caller;
 use super::*;
 use crate::arrival::CommonName;
 use crate::call::dispatch::{Binary, unary};

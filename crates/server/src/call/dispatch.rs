@@ -11,7 +11,7 @@ use prost::Message;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::task::AbortHandle;
-use tonic::Status;
+use tonic::{Code, Status};
 
 use crate::access::{self, NeedsPermission, NoRequest, Pass};
 use crate::errors;
@@ -87,6 +87,10 @@ macro_rules! respond_in_turn {
         let mut reservation = Reservation::new(extent_for($server, &request, $extent), <$codec>::COPIES);
         let response = $service(pass.server($server), request, &mut reservation).await;
         let response = response.map_err(|status| pass.refusal($server, status))?;
+        $server.observe(|call| {
+            call.succeed(response.header);
+            call.narrow(&response);
+        });
         if reads {
             pass.confirm($server)?;
             $server.settle_read(reservation, <$codec>::encode(&response)?)
@@ -108,6 +112,7 @@ macro_rules! respond {
         let extent = extent_for($server, &request, $extent);
         let reservation = $server.reserve(extent, <$codec>::COPIES).await?;
         let response = $service(pass.server($server), request).await.map_err(|status| pass.refusal($server, status))?;
+        $server.observe(|call| call.succeed(response.header));
         if reads {
             pass.confirm($server)?;
             $server.settle_read(reservation, <$codec>::encode(&response)?)
@@ -138,13 +143,21 @@ pub(crate) async fn unary<C: Codec>(
     method: Method,
     body: Bytes,
 ) -> Result<UnaryResponse, Status> {
+    server.observe(|call| call.add_bytes(body.len()));
     if body.len() > DECODED_AT_ONCE_MAX {
         server.allow_blocking().await;
     }
-    if method == Method::Range {
-        return ranged::<C>(server, body).await;
-    }
-    short::<C>(server, method, body).await.map(UnaryResponse::Whole)
+    let result = match method {
+        Method::Range => ranged::<C>(server, body).await,
+        _ => short::<C>(server, method, body).await.map(UnaryResponse::Whole),
+    };
+    server.observe(|call| {
+        if let Ok(UnaryResponse::Whole(message)) = &result {
+            call.add_bytes(message.len());
+        }
+        call.finish(result.as_ref().map_or_else(Status::code, |_| Code::Ok));
+    });
+    result
 }
 
 async fn short<C: Codec>(server: &Arc<Server>, method: Method, body: Bytes) -> Result<Bytes, Status> {

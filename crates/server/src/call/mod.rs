@@ -22,6 +22,7 @@ use crate::access;
 use crate::grpc::{self, MessageReader, Metadata, ResponseStream, within};
 use crate::methods::{Kind, Method};
 use crate::metrics;
+use crate::observe::{Observation, Operation};
 use crate::services::exchange::only_message;
 use crate::services::long_range::LongRange;
 use crate::shared::{Server, StatusForm, Terms};
@@ -97,7 +98,9 @@ fn for_caller(server: &Server, method: Method, request: &Request<RequestStream>)
             if wanted == kontiki_etcd_health::status::TYPED { StatusForm::Typed } else { StatusForm::WithDuties };
         return Some(server.reporting_status(form, access::caller(request)));
     }
-    server.store.auth_enabled().then(|| server.called(access::caller(request)))
+    let observation = Observation::begin(server, request.extensions(), Operation::Call(method));
+    (server.store.auth_enabled() || observation.is_some())
+        .then(|| server.observed(access::caller(request), observation))
 }
 
 const RESPONSE_DROPPED: &str = "kontiki: the request was executed, but its response was dropped because the client is \
@@ -216,6 +219,7 @@ async fn send_long(
         // This task counts the bytes, because the call is dropped if the client leaves as soon as it has the response.
         if let Ok(bytes) = &result {
             asked.metrics.call(method).sent(1, *bytes);
+            asked.observe(|call| call.add_bytes(*bytes));
         }
         responses.finish(result.as_ref().map(|_| ()).map_err(Status::clone));
         result

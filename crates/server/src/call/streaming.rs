@@ -13,6 +13,7 @@ use tonic::{Code, Status};
 
 use crate::grpc::{self, MessageReader, Metadata, ResponseStream, within};
 use crate::methods::{Method, MethodInfo};
+use crate::observe::{Observation, Operation};
 use crate::services::{election, health, lease_keep_alive, range_stream, snapshot, watch};
 use crate::shared::{Server, Terms};
 use crate::traces::Span;
@@ -50,6 +51,7 @@ pub(super) fn open(
         let begun = metrics.call(info.method).begin();
         let result = stream.run().await;
         let code = result.as_ref().map_or_else(Status::code, |()| Code::Ok);
+        stream.server.observe(|call| call.finish(code));
         stream.responses.finish(result);
         begun.finish(code, began);
         end(span, code);
@@ -78,10 +80,16 @@ fn admit(
             return Err(status.code());
         }
     };
-    // A stream may still be open when authentication is switched on.
-    let server = server.called(access::caller(&request));
     let wanted =
         if info.method == Method::Snapshot { snapshot::Wanted::by(request.headers()) } else { Default::default() };
+    // Backups and standbys ask for the timelines all the time, and those contain no data.
+    let observation = if wanted.timelines {
+        None
+    } else {
+        Observation::begin(server, request.extensions(), Operation::Call(info.method))
+    };
+    // A stream may still be open when authentication is switched on.
+    let server = server.observed(access::caller(&request), observation);
     let requests = grpc::requests(request.into_body(), server.settings.message_bytes_max(), gzip);
     let method = info.method;
     let headers = if method == Method::Snapshot { snapshot::headers(&server) } else { Default::default() };

@@ -27,11 +27,12 @@ pub(crate) struct Sources<'s> {
     /// True for the store of a tenant, whose clients see nothing of the process.
     pub(crate) is_tenant: bool,
     pub(crate) listed: Listed,
+    pub(crate) dropped_audit_records: u64,
 }
 
 /// Writes all metrics.
 pub(crate) fn render(sources: &Sources<'_>) -> String {
-    let Sources { metrics, store, versions, features, state, is_tenant, listed } = *sources;
+    let Sources { metrics, store, versions, features, state, is_tenant, listed, dropped_audit_records } = *sources;
     let mut text = Text::default();
     let (status, mut statistics) = (store.status(), store.statistics());
     if is_tenant {
@@ -68,6 +69,7 @@ pub(crate) fn render(sources: &Sources<'_>) -> String {
     scrapes(&mut text, metrics);
     if !is_tenant {
         process(&mut text);
+        text.value("kontiki_audit_records_dropped_total", dropped_audit_records);
     }
     if let Some(host) = &host {
         tenants::write(&mut text, host, listed, store.backups().interval_ms.load(Relaxed) > 0);

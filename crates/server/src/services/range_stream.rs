@@ -53,6 +53,7 @@ pub(crate) async fn serve(
         pass.confirm(server)?;
         responses.ready().await?;
         counters.sent(1, chunk.len());
+        server.observe(|call| call.add_bytes(chunk.len()));
         responses.send(chunk)?;
         tokio::task::yield_now().await; // gives the connection's other calls a turn between chunks
     }

@@ -12,6 +12,7 @@ use tonic::Status;
 use crate::access::{self, NoRequest};
 use crate::memory::footprint;
 use crate::methods::Method;
+use crate::observe::Subject;
 use crate::shared::Server;
 use crate::{errors, grpc};
 
@@ -27,6 +28,7 @@ pub(crate) async fn call(server: &Arc<Server>, body: Bytes) -> Result<Bytes, Sta
     let request = Request::decode(&bytes).ok_or_else(|| {
         Status::invalid_argument("kontiki: cannot decode the standby request: use the same version as the members")
     })?;
+    server.observe(|call| call.set_subject(subject_of(&request)));
     match &request {
         Request::Apply(command) => check_action(server, &command.action, bytes.len()).await?,
         Request::Page { .. } => server.begin_bulk().await?,
@@ -42,6 +44,25 @@ pub(crate) async fn call(server: &Arc<Server>, body: Bytes) -> Result<Bytes, Sta
         pass.confirm_permissions(server)?;
     }
     Ok(server.settle(reservation, grpc::encode(&response.encode())?))
+}
+
+/// The audit log has the steps of a cutover. The source's own log says who has made the changes that a follower copies.
+fn subject_of(request: &Request) -> Subject {
+    let action = match request {
+        Request::Unseal { .. } => "unseal",
+        Request::Apply(command) => match command.action {
+            Action::Begin { .. } => "begin",
+            Action::BeginCopy { .. } => "begin-copy",
+            Action::BeginCutover { .. } => "begin-cutover",
+            Action::Abort => "abort",
+            Action::Resume => "resume",
+            Action::Promote { .. } => "promote",
+            Action::Forget => "forget",
+            _ => return Subject::Read(None),
+        },
+        _ => return Subject::Read(None),
+    };
+    Subject::Arguments(vec![("action", action.to_owned())])
 }
 
 /// Applies the limits that the clients of a tenant would have for the same changes.

@@ -30,6 +30,7 @@ use crate::grpc::Metadata;
 use crate::memory::Budgets;
 use crate::methods::{METHODS, Method, MethodInfo};
 use crate::metrics::Metrics;
+use crate::observe::{Observation, Observers};
 use crate::options::{Console, Feature, Versions};
 use crate::origins::Origins;
 use crate::share::Mode;
@@ -44,6 +45,8 @@ pub(crate) struct Server {
     pub(crate) store: Store,
     /// What the caller said about its identity.
     pub(crate) caller: Caller,
+    /// The record of this call, if it is observed.
+    observation: Option<Arc<Observation>>,
     pub(crate) status_form: StatusForm,
     pub(crate) settings: Arc<Settings>,
     pub(crate) metrics: Arc<Metrics>,
@@ -117,6 +120,7 @@ pub(crate) struct Settings {
     pub(crate) features: Vec<Feature>,
     /// Receives a trace span for each gRPC call.
     pub(crate) traces: Option<Arc<dyn Traces>>,
+    pub(crate) observers: Arc<Observers>,
     /// The memory budgets of the tenants.
     pub(crate) budgets: Budgets,
     /// The common names of the administrators. If there are any, the member runs in strict identity mode.
@@ -176,6 +180,7 @@ impl Server {
         Server {
             store,
             caller,
+            observation: None,
             status_form: StatusForm::Etcd,
             settings,
             metrics,
@@ -204,6 +209,18 @@ impl Server {
     /// A copy for one caller.
     pub(crate) fn called(&self, caller: Caller) -> Arc<Server> {
         Arc::new(Server { caller, ..self.clone() })
+    }
+
+    /// The same for one call, which may be observed.
+    pub(crate) fn observed(&self, caller: Caller, observation: Option<Arc<Observation>>) -> Arc<Server> {
+        Arc::new(Server { caller, observation, ..self.clone() })
+    }
+
+    /// Adds to the record of the call, if it has one.
+    pub(crate) fn observe(&self, add: impl FnOnce(&Observation)) {
+        if let Some(observation) = &self.observation {
+            add(observation);
+        }
     }
 
     /// A copy for a caller that wants more than etcd's status.

@@ -4,7 +4,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use http::{HeaderMap, HeaderValue, Method, Response, StatusCode, Uri, header};
+use http::request::Parts;
+use http::{HeaderValue, Method, Response, StatusCode, header};
 use kontiki_api::rpc::{ResponseHeader, StatusResponse};
 use kontiki_etcd_health::facts::Answer;
 use kontiki_etcd_health::judge::judge;
@@ -23,17 +24,19 @@ use super::{gateway_error, health, page};
 use crate::access::{self, NoRequest};
 use crate::methods;
 use crate::options::Console;
-use crate::{grpc, shared::Server};
+use crate::shared::Server;
 
 /// A check of a token may wait for entries that cannot come without a majority.
 const ADMISSION_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Answers a request for `/ui` or below it.
-pub(super) async fn serve(server: &Arc<Server>, method: &Method, uri: &Uri, headers: &HeaderMap) -> Response<Body> {
+pub(super) async fn serve(server: &Server, head: &Parts) -> Response<Body> {
+    let Parts { uri, headers, .. } = head;
     let path = uri.path();
-    if method != Method::GET {
+    if head.method != Method::GET {
         return get_expected();
     }
+    let server = &server.called(access::web_caller(headers, &head.extensions));
     match path.strip_prefix("/ui").unwrap_or(path) {
         // Relative, so that it also works behind a proxy that serves this member below another path.
         "" => {
@@ -42,9 +45,9 @@ pub(super) async fn serve(server: &Arc<Server>, method: &Method, uri: &Uri, head
             response
         }
         "/settings" => json_response(StatusCode::OK, settings(server).to_string()),
-        "/health" => json_response(StatusCode::OK, report(server, uri.query(), headers).await.to_string()),
+        "/health" => json_response(StatusCode::OK, report(server, uri.query()).await.to_string()),
         "/history" => json_response(StatusCode::OK, server.timeline.json(Instant::now())),
-        "/raft" => match raft(server, headers).await {
+        "/raft" => match raft(server).await {
             Ok(status) => json_response(StatusCode::OK, status.to_string()),
             Err(status) => gateway_error::response(&status),
         },
@@ -60,7 +63,7 @@ fn settings(server: &Server) -> Value {
 /// The verdict, which everybody gets: without a majority nobody can log in. The findings are for those who may see the status.
 ///
 /// The query `running=ID,ID` names members that answer the page. If they do not answer this member, they are cut off, and need no start.
-async fn report(server: &Arc<Server>, query: Option<&str>, headers: &HeaderMap) -> Value {
+async fn report(server: &Arc<Server>, query: Option<&str>) -> Value {
     let mut facts = health::facts(server).await;
     let running = query.and_then(|query| query.strip_prefix("running=")).unwrap_or_default();
     let is_running = |id: u64| running.split(',').any(|named| named.parse() == Ok(id));
@@ -76,9 +79,7 @@ async fn report(server: &Arc<Server>, query: Option<&str>, headers: &HeaderMap) 
             answer.status = Ok(MemberStatus::new(message, Vec::new(), None));
         }
     }
-    let caller = server.called(access::gateway_caller(grpc::token(headers)));
-    let admission =
-        tokio::time::timeout(ADMISSION_TIMEOUT, access::admit(&caller, methods::Method::Status, &NoRequest));
+    let admission = tokio::time::timeout(ADMISSION_TIMEOUT, access::admit(server, methods::Method::Status, &NoRequest));
     let may_see = matches!(admission.await, Ok(Ok(_)));
     if !may_see {
         kontiki_etcd_health::duties::hide_causes(&mut facts);
@@ -126,9 +127,8 @@ fn client_urls(server: &Server) -> Vec<String> {
 
 /// What this member's replica knows: its role, why it has no leader or commits nothing and, if it leads, how far the
 /// others are. For whoever may also see the status of the member.
-async fn raft(server: &Arc<Server>, headers: &HeaderMap) -> Result<Value, Status> {
-    let caller = server.called(access::gateway_caller(grpc::token(headers)));
-    access::admit(&caller, methods::Method::Status, &NoRequest).await?;
+async fn raft(server: &Server) -> Result<Value, Status> {
+    access::admit(server, methods::Method::Status, &NoRequest).await?;
     let Some(status) = server.store.raft_status().await else {
         return Ok(json!({ "role": "none" }));
     };

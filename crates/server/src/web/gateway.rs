@@ -15,6 +15,7 @@ use crate::access;
 use crate::call::dispatch::{self, UnaryResponse};
 use crate::grpc::{self, Metadata, within};
 use crate::methods::{Kind, Method, MethodInfo};
+use crate::observe::{Observation, Operation};
 use crate::shared::memory::Held;
 use crate::shared::{Server, Terms};
 
@@ -59,11 +60,12 @@ pub(crate) async fn serve(server: &Arc<Server>, request: Request<Body>) -> Respo
         Ok(terms) => terms,
         Err(status) => return gateway_error::response(&status),
     };
-    if server.store.auth_enabled() && access::is_certified(&head.extensions) {
+    let mut caller = access::web_caller(&head.headers, &head.extensions);
+    if caller.via_gateway && server.store.auth_enabled() && access::is_certified(&head.extensions) {
         return text(StatusCode::BAD_REQUEST, IGNORED);
     }
-    let token = grpc::token(&plain).or_else(|| grpc::token(&head.headers));
-    let server = &server.called(access::gateway_caller(token));
+    caller.token = grpc::token(&plain).or(caller.token);
+    let server = &server.observed(caller, Observation::begin(server, &head.extensions, Operation::Call(info.method)));
     match info.kind {
         Kind::Unary => unary(server, info, terms, body).await,
         Kind::ServerStream | Kind::BidiStream => gateway_stream::serve(server, info, terms, body),
@@ -101,6 +103,7 @@ async fn unary(server: &Arc<Server>, info: &MethodInfo, terms: Terms, body: Body
             server.spawn(async move {
                 if let Ok(bytes) = answer.send_json(&asked, sender).await {
                     asked.metrics.call(Method::Range).sent(1, bytes);
+                    asked.observe(|call| call.add_bytes(bytes));
                 }
             });
             let mut response = json(StatusCode::OK, String::new());

@@ -3,26 +3,27 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::{HeaderMap, Method, Response, StatusCode, header};
+use http::request::Parts;
+use http::{Method, Response, StatusCode, header};
 use kontiki_etcd_health::peers::PeerView;
 use kontiki_rpc_server::Body;
 
 use super::responses::{get_expected, json, text};
 use super::{gateway_error, health};
 use crate::access::{self, NoRequest};
+use crate::methods;
 use crate::shared::Server;
-use crate::{grpc, methods};
 
 /// Responds to a caller who may see this member's status.
-pub(super) async fn serve(server: &Arc<Server>, method: &Method, headers: &HeaderMap) -> Response<Body> {
-    if method != Method::GET {
+pub(super) async fn serve(server: &Arc<Server>, head: &Parts) -> Response<Body> {
+    if head.method != Method::GET {
         return get_expected();
     }
     // If the gateway is switched off, no web page may read a status.
-    if headers.contains_key(header::ORIGIN) {
+    if head.headers.contains_key(header::ORIGIN) {
         return text(StatusCode::BAD_REQUEST, "this endpoint rejects requests from web pages\n");
     }
-    let caller = server.called(access::gateway_caller(grpc::token(headers)));
+    let caller = server.called(access::web_caller(&head.headers, &head.extensions));
     if let Err(status) = access::admit(&caller, methods::Method::Status, &NoRequest).await {
         return gateway_error::response(&status);
     }

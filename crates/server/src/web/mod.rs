@@ -20,6 +20,7 @@ mod sample;
 mod scrape;
 mod tenant_activity;
 mod tenants;
+mod top;
 mod websocket;
 
 use std::sync::Arc;
@@ -82,10 +83,13 @@ async fn route(server: &Arc<Server>, listener_kind: ListenerKind, request: Reque
             probes::checks(server, request.method(), path, request.uri().query().unwrap_or("")).await
         }
         ("/debug/traffic", ListenerKind::Clients | ListenerKind::Http) => {
-            sample::serve(server, request.method(), request.headers()).await
+            sample::serve(server, &request.into_parts().0).await
+        }
+        ("/debug/top", ListenerKind::Clients | ListenerKind::Http) => {
+            Box::pin(top::serve(server, request.into_parts().0)).await
         }
         ("/debug/members", ListenerKind::Clients | ListenerKind::Http) => {
-            Box::pin(members::serve(server, request.method(), request.headers())).await
+            Box::pin(members::serve(server, &request.into_parts().0)).await
         }
         // As in etcd, the variables are always available, and the profiles only with --enable-pprof.
         (path, ListenerKind::Clients | ListenerKind::Http)
@@ -103,7 +107,7 @@ async fn route(server: &Arc<Server>, listener_kind: ListenerKind, request: Reque
         (path, ListenerKind::Clients | ListenerKind::Http)
             if server.settings.console != Console::Off && (path == "/ui" || path.starts_with("/ui/")) =>
         {
-            console::serve(server, request.method(), request.uri(), request.headers()).await
+            console::serve(server, &request.into_parts().0).await
         }
         _ => not_found(),
     }

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use http::{HeaderMap, Method, Response, StatusCode, header};
+use http::request::Parts;
+use http::{Method, Response, StatusCode, header};
 use kontiki_api::rpc::RangeRequest;
 use kontiki_rpc_server::Body;
 use serde_json::{Value, json};
@@ -13,37 +14,38 @@ use tonic::Status;
 
 use super::gateway_error;
 use super::responses::{json as json_response, text};
+use crate::ranking::Ranking;
 use crate::shared::Server;
-use crate::traffic::Ranking;
-use crate::{access, grpc, methods};
+use crate::traffic::Keys;
+use crate::{access, methods};
 
 const DURATION: Duration = Duration::from_secs(1);
 /// Number of keys that are reported for each kind of use.
 const TOP: usize = 10;
 
 /// Responds to the request.
-pub(super) async fn serve(server: &Arc<Server>, method: &Method, headers: &HeaderMap) -> Response<Body> {
+pub(super) async fn serve(server: &Arc<Server>, head: &Parts) -> Response<Body> {
     // Browsers send an origin with every POST. So no web page learns keys here, even if the gateway is switched off.
-    if method != Method::POST || headers.contains_key(header::ORIGIN) {
+    if head.method != Method::POST || head.headers.contains_key(header::ORIGIN) {
         return text(
             StatusCode::BAD_REQUEST,
             "this endpoint accepts only POST requests, and rejects requests from browsers\n",
         );
     }
-    match sample(server, headers).await {
+    match sample(server, head).await {
         Ok(sample) => json_response(StatusCode::OK, sample.to_string()),
         Err(status) => gateway_error::response(&status),
     }
 }
 
-async fn sample(server: &Arc<Server>, headers: &HeaderMap) -> Result<Value, Status> {
-    let caller = server.called(access::gateway_caller(grpc::token(headers)));
+async fn sample(server: &Arc<Server>, head: &Parts) -> Result<Value, Status> {
+    let caller = server.called(access::web_caller(&head.headers, &head.extensions));
     let all = Bytes::from_static(&[0]);
     let all_keys = RangeRequest { key: all.clone(), range_end: all, ..RangeRequest::default() };
     let pass = access::admit(&caller, methods::Method::Range, &all_keys).await?;
     let sample = server
         .traffic
-        .sample()
+        .begin(Default::default())
         .ok_or_else(|| Status::resource_exhausted("too many traffic samples are in progress; try again later"))?;
     let began = Instant::now();
     tokio::time::sleep(DURATION).await;
@@ -61,7 +63,7 @@ async fn sample(server: &Arc<Server>, headers: &HeaderMap) -> Result<Value, Stat
 }
 
 /// Keys are written as in the gateway, in Base64.
-fn ranked(ranking: Ranking) -> Value {
+fn ranked(ranking: Ranking<Keys>) -> Value {
     let total = ranking.total;
     let top = ranking.top(TOP).into_iter().map(|((key, range_end), count)| {
         let range = RangeRequest { key: key.into(), range_end: range_end.into(), ..RangeRequest::default() };

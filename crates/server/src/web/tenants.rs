@@ -24,6 +24,7 @@ use super::{certificates, gateway, gateway_error, health, tenant_activity};
 use crate::access;
 use crate::arrival::CommonName;
 use crate::errors;
+use crate::observe::{Observation, Operation};
 use crate::shared::Server;
 use crate::shared::tenant::{name_urls, port_urls};
 use crate::tenant_names::CERTIFICATE_PREFIX;
@@ -104,7 +105,14 @@ impl Query {
 }
 
 pub(super) async fn serve(server: &Arc<Server>, request: Request<Body>) -> Response<Body> {
-    match answer(server, request).await {
+    let observation = (request.method() != Method::GET).then(|| {
+        let operation = Operation::Administration(format!("{} {}", request.method(), request.uri().path()));
+        Observation::begin(server, request.extensions(), operation)
+    });
+    let server = &server.observed(access::caller(&request), observation.flatten());
+    let result = answer(server, request).await;
+    server.observe(|call| call.finish(result.as_ref().map_or_else(Status::code, |_| tonic::Code::Ok)));
+    match result {
         Ok(answer) => json_response(StatusCode::OK, answer.to_string()),
         Err(status) => gateway_error::response(&status),
     }
@@ -118,7 +126,7 @@ async fn answer(server: &Arc<Server>, request: Request<Body>) -> Result<Value, S
     }
     server.until_caught_up().await?;
     server.store.check_agreement().map_err(errors::store)?;
-    access::administrator(&server.called(access::caller(&request)), request.method(), request.uri().path()).await?;
+    access::administrator(server, request.method(), request.uri().path()).await?;
     let tenants =
         server.store.tenants().ok_or_else(|| Status::unimplemented("tenants are not available on this member"))?;
     let (head, body) = request.into_parts();

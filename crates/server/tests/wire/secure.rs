@@ -213,6 +213,37 @@ async fn only_certificates_of_allowed_host_names_are_let_in() {
     secure.member.stop().await;
 }
 
+/// Any site can make a browser send its certificate, but not this header.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_certificate_identifies_an_http_client_only_with_a_header_that_other_sites_cannot_send() {
+    let secure = start(|files| files).await;
+    let mut auth = secure.member.auth();
+    for user in ["root", "alice"] {
+        auth.user_add(crate::auth::user_without_password(user)).await.unwrap();
+        auth.user_grant_role(crate::auth::grant_role(user, "root")).await.unwrap();
+    }
+    auth.auth_enable(rpc::AuthEnableRequest {}).await.unwrap();
+    let send = async |line: &str, headers: &str| {
+        let config = secure.client(Some((&secure.authority, "alice")), b"http/1.1");
+        let socket = TcpStream::connect(secure.clients).await.unwrap();
+        let name = "127.0.0.1".to_owned().try_into().unwrap();
+        let mut stream = TlsConnector::from(Arc::new(config)).connect(name, socket).await.unwrap();
+        let request = format!("{line} HTTP/1.1\r\nhost: a\r\nconnection: close\r\ncontent-length: 0\r\n{headers}\r\n");
+        stream.write_all(request.as_bytes()).await.unwrap();
+        let mut response = Vec::new();
+        drop(soon(stream.read_to_end(&mut response)).await);
+        String::from_utf8(response).unwrap().to_lowercase()
+    };
+    for line in ["POST /v3/auth/user/list", "GET /debug/top?seconds=1", "GET /debug/members"] {
+        assert!(send(line, "").await.starts_with("http/1.1 400"), "{line}");
+        assert!(send(line, "kontiki-identity: certificate\r\n").await.starts_with("http/1.1 200"), "{line}");
+    }
+    let asked = "origin: https://other.example\r\naccess-control-request-headers: kontiki-identity\r\n";
+    let preflight = send("OPTIONS /v3/auth/user/list", asked).await;
+    assert!(preflight.contains("access-control-allow-headers: accept, content-type, authorization\r\n"), "{preflight}");
+    secure.member.stop().await;
+}
+
 /// As in etcd, a file of authorities is enough to ask clients for a certificate. Without one, nobody is asked.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn certificates_are_asked_for_where_an_authority_is_given() {

@@ -64,7 +64,7 @@ async fn encrypted_backups_lead_to_any_moment_although_the_store_that_made_them_
         .terminal
         .refuses(&format!("backups restore {from} --time 2099-01-01T00:00:00Z"), "the change log ends at")
         .await;
-    assert!(refused(dir.path(), &["backup", "list", "--from=place"]).contains("`kontiki ranges backups`"));
+    assert!(refused(dir.path(), &["backup", "verify", "--from=place"]).contains("--age-key-file"));
     source.terminal.refuses(&format!("backups now --full --to {}", place.display()), "are encrypted").await;
     let own = format!("--from {own_place}");
     until_saved(&target.terminal, &own, Timestamp::ZERO).await;

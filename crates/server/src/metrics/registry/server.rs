@@ -412,6 +412,12 @@ pub(super) static OURS: &[MetricFamily] = &[
         "Length of the default tenant's database file and of the log segments that hold its large values, in bytes. \
          Unlike the database size that counts against the quota, this includes all free space.",
     ),
+    same(
+        "kontiki_audit_records_dropped_total",
+        Counter,
+        &[],
+        "Total number of audit records that were lost because the audit log was too slow or could not be written.",
+    ),
     same("kontiki_log_bytes", Gauge, &[], "Size of the write-ahead log on disk, in bytes."),
     same(
         "kontiki_door_connections_total",

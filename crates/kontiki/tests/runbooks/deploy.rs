@@ -1,0 +1,82 @@
+//! Follows the deployment guide with either store.
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use super::page::Section;
+use super::secured::{Kind, PAGE, Secured};
+
+#[test]
+fn a_new_operator_deploys_and_operates_the_etcd_store() {
+    follow(Kind::Etcd);
+}
+
+#[test]
+fn a_new_operator_deploys_and_operates_the_sharded_store() {
+    follow(Kind::Sharded);
+}
+
+fn follow(kind: Kind) {
+    let mut cluster = Secured::start(kind, "");
+    let mut check = Section::under(PAGE, "Check the cluster");
+    cluster.shell.until(&check.commands(), |is_healthy, _| is_healthy);
+    cluster.shell.until(&cluster.filled(&check.commands()), |_, said| said.contains("No problems found."));
+
+    cluster.connect_application();
+    only_granted_access_works(&cluster, kind);
+    undo_a_deletion(&cluster);
+    renew_under_load(&cluster);
+    add_a_member(&mut cluster, kind);
+}
+
+fn only_granted_access_works(cluster: &Secured, kind: Kind) {
+    cluster.run("kontiki cert issue app stranger");
+    let command = if kind == Kind::Etcd { "ctl" } else { "ranges" };
+    let read = format!("kontiki {command} --profile kontiki-cluster/clients/stranger/profile.yaml get greeting");
+    assert!(cluster.shell.refused(&read).contains("denied"));
+    let secrets = cluster.run("cat kontiki-cluster/secrets/*");
+    cluster.shell.refused("kontiki init 127.0.0.1 --backup-to /backups");
+    assert_eq!(cluster.run("cat kontiki-cluster/secrets/*"), secrets);
+    cluster.shell.refused("grep -r hello backups");
+    let key_line = "sed -n 2p kontiki-cluster/secrets/*-ca.key";
+    cluster.shell.refused(&format!(r#"grep -rF "$({key_line})" kontiki-cluster/members kontiki-cluster/clients"#));
+}
+
+fn undo_a_deletion(cluster: &Secured) {
+    cluster.run("kontiki backup now");
+    // The scheduled backups must have begun before the time of the restore, so a later time is tried until they have.
+    let restore = cluster.commands(&mut Section::under(PAGE, "Undo a deletion"));
+    crate::support::eventually(|| {
+        cluster.run(&cluster.as_application("put greeting hello"));
+        let time = format!("@{:.3}", SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs_f64() + 1.0);
+        cluster.run(&format!("sleep 2; {}; sleep 3", cluster.as_application("del greeting")));
+        let (is_restored, said) = cluster.shell.start(&restore.replace("TIME", &time)).end();
+        if is_restored { Ok(()) } else { Err(said) }
+    });
+    cluster.shell.until(&cluster.as_application("get greeting"), |_, said| said.ends_with("hello\n"));
+}
+
+fn renew_under_load(cluster: &Secured) {
+    let write = cluster.as_application("put counter 1");
+    let load = cluster.shell.start(&format!("while [ ! -e enough ]; do {write}; done"));
+    load.line_with("OK");
+    let mut renewal = Section::under(PAGE, "Renew the certificates");
+    let (renew, list) = (renewal.commands(), renewal.commands());
+    cluster.run(&format!("{renew} --valid-for 20d"));
+    cluster.shell.refused(&list);
+    cluster.run(&format!("{renew} --ca"));
+    cluster.shell.until(&list, |is_valid, _| is_valid);
+    cluster.run(": > enough");
+    let (succeeded, said) = load.end();
+    assert!(succeeded, "{said}");
+}
+
+fn add_a_member(cluster: &mut Secured, kind: Kind) {
+    let zone = if kind == Kind::Etcd { "" } else { " --zone a" };
+    let printed = cluster.run(&(Section::under(PAGE, "Add a member").commands() + zone));
+    if let Some(register) = printed.lines().find(|line| line.contains("member add")) {
+        cluster.shell.until(register, |is_added, _| is_added);
+    }
+    cluster.start_members(&printed);
+    let expected = if kind == Kind::Etcd { " m3 " } else { "4 of 4 stores up" };
+    cluster.shell.until("kontiki status", |is_healthy, said| is_healthy && said.contains(expected));
+}
