@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use kontiki_history::History;
 use kontiki_kv::{Command, OperationError, TxnRequest};
+use kontiki_raft::planted::planted;
 use serde::{Deserialize, Serialize};
 
 use super::Record;
@@ -13,6 +14,7 @@ use super::host::Host;
 use super::open_tenant::Observer;
 use super::saved_settings::SavedSettings;
 use crate::backup_tokens::{BackupToken, BackupTokens, ClusterBranch};
+use crate::bug;
 use crate::catalog::{DIRECTORY, Key};
 use crate::error::StoreError;
 
@@ -57,8 +59,8 @@ impl Host {
     #[must_use]
     pub fn owns_backup_directory(&self, id: u64, cluster: ClusterBranch) -> bool {
         let tokens = self.backup_tokens(id);
-        tokens.belongs_to(cluster)
-            && (tokens.cluster.is_some() || self.record(id).is_some_and(|record| self.has_founder_of(&record)))
+        let is_chosen = tokens.cluster.is_some() || planted(bug::FIRST_DIRECTORY_SHARED);
+        tokens.belongs_to(cluster) && (is_chosen || self.record(id).is_some_and(|record| self.has_founder_of(&record)))
     }
 
     /// The random parts of the newest tokens for scheduled settings: the cluster's, and this member's, which may have a
