@@ -215,7 +215,9 @@ check_tasks() {
     cargo test --locked --quiet --package xtask --features faults
 }
 
-check_post_quantum() { passes cargo test --locked --quiet --package kontiki-tls --features post-quantum; }
+check_post_quantum() {
+    passes cargo test --locked --quiet --package kontiki-tls --features post-quantum -- --include-ignored
+}
 
 # The model checker of the Raft core finds its planted bugs, and no violation at a greater depth than the tests reach.
 check_exploration() {

@@ -8,6 +8,8 @@
 mod ancestry;
 mod authorities;
 mod certificate;
+#[cfg(test)]
+mod comparison;
 mod constraints;
 pub(crate) mod der;
 mod extensions;

@@ -16,7 +16,7 @@ use super::*;
 use crate::keys;
 
 /// The first of January 2030.
-const NOW: i64 = 1_893_456_000;
+pub(super) const NOW: i64 = 1_893_456_000;
 
 /// A certificate, its key, and its parameters.
 struct Made {
