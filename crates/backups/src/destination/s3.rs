@@ -15,12 +15,15 @@ use super::interface::{Destination, Listing, PART};
 
 mod address;
 mod credentials;
+mod encryption;
 mod http;
+mod proxy;
 mod refusal;
 mod temporary;
 mod xml;
 
 use self::credentials::Provider;
+use self::encryption::ServerSideEncryption;
 use self::http::{Client, Request, Response};
 use self::xml::{After, Page};
 pub use address::DestinationOptions;
@@ -46,6 +49,7 @@ pub struct S3 {
     prefix: String,
     client: Client,
     credentials: Provider,
+    encryption: ServerSideEncryption,
     /// What the names of the flags begin with.
     flags: &'static str,
 }
@@ -58,8 +62,10 @@ impl S3 {
         let ca_file = Some(options.ca_file.trim()).filter(|path| !path.is_empty()).map(PathBuf::from);
         let client = Client::new(bucket.base_url().scheme() == "https", ca_file, flags);
         let client = client.map_err(|problem| wrong(Some("s3-ca-file"), &problem))?;
+        let client = client.through_proxy().map_err(|problem| wrong(None, &problem))?;
+        let encryption = ServerSideEncryption::from_environment().map_err(|problem| wrong(None, &problem))?;
         let credentials = Provider::new(bucket.region(), options).map_err(|error| wrong(None, &error.to_string()))?;
-        Ok(S3 { bucket, prefix, client, credentials, flags })
+        Ok(S3 { bucket, prefix, client, credentials, encryption, flags })
     }
 
     /// Sends a request, and repeats it after errors that may pass. The credentials are read each time, because they
@@ -109,8 +115,11 @@ impl S3 {
     }
 
     fn put(&self, path: &str, body: &Bytes) -> Result<(), DestinationError> {
-        let request =
-            |keys: Option<&Credentials>, key: &str| Request::put(self.bucket.put_object(keys, key), body, VALID);
+        let request = |keys: Option<&Credentials>, key: &str| {
+            let mut action = self.bucket.put_object(keys, key);
+            let headers = self.encryption.add_to(&mut action);
+            Request { headers, ..Request::put(action, body, VALID) }
+        };
         self.call(("write", path), &[], request).map(drop)
     }
 
@@ -118,7 +127,9 @@ impl S3 {
     /// be removed after a crash.
     fn upload(&self, path: &str, first: Bytes, from: &mut dyn Read) -> Result<(), DestinationError> {
         let begun = self.call(("write", path), &[], |keys, key| {
-            Request::new(Method::POST, self.bucket.create_multipart_upload(keys, key).sign(VALID))
+            let mut action = self.bucket.create_multipart_upload(keys, key);
+            let headers = self.encryption.add_to(&mut action);
+            Request { headers, ..Request::new(Method::POST, action.sign(VALID)) }
         })?;
         let id = &xml::upload_id(&begun.text()).ok_or_else(|| self.not_s3("write", path))?;
         let note = format!("{path}{PART}");

@@ -35,6 +35,8 @@ pub struct Bucket {
     pub space: Option<&'static str>,
     /// How lists say that they go on.
     pub paging: Paging,
+    /// The KMS key that its policy requires for every new object.
+    pub kms_key: Option<&'static str>,
     /// A gateway gives up on the completion of an upload. The file appears after this many further requests.
     pub completes_after: usize,
     /// That file.
@@ -126,6 +128,12 @@ impl Bucket {
         }
         if let Some((status, headers, code)) = self.refusal {
             return error(status, headers, code, &format!("not for {}", query["X-Amz-Credential"]));
+        }
+        let key_header = "x-amz-server-side-encryption-aws-kms-key-id";
+        let creates = method == "PUT" && !query.contains_key("partNumber") || query.contains_key("uploads");
+        let signed_key = headers.get(key_header).filter(|_| query["X-Amz-SignedHeaders"].contains(key_header));
+        if signed_key.map(String::as_str) != self.kms_key.filter(|_| creates) {
+            return error(403, "", "AccessDenied", "wrong encryption");
         }
         if self.busy > 0 {
             self.busy -= 1;

@@ -1,5 +1,7 @@
 //! Backups in a mock of S3.
 
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::{Shutdown, TcpListener, TcpStream};
 use std::process::{Command, Stdio};
 
 use rustix::process::Signal;
@@ -189,4 +191,50 @@ async fn all_tenants_are_restored_from_an_encrypted_bucket() {
     has(&command(&new, "tenant restore --all --except trial", &from).unwrap(), "shop: restored");
     has(&command(&new, "ctl --tenant shop get key", &[]).unwrap(), "second");
     has(&command(&new, "tenant show shop -w json", &[]).unwrap(), r#""watches":7"#);
+}
+
+/// An HTTP proxy that leads every tunnel for `bucket.invalid:80` to the mock. Returns its URL.
+fn start_proxy(mock: &Mock) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://user:pass@{}", listener.local_addr().unwrap());
+    let target = mock.endpoint.replace("http://", "");
+    let copy = |mut from: TcpStream, mut to: TcpStream| {
+        std::thread::spawn(move || std::io::copy(&mut from, &mut to).and_then(|_| to.shutdown(Shutdown::Write)))
+    };
+    std::thread::spawn(move || {
+        for mut client in listener.incoming().flatten() {
+            let lines = BufReader::new(&client).lines().map_while(Result::ok);
+            let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+            if head[0] != "CONNECT bucket.invalid:80 HTTP/1.1" || !head.iter().any(|it| it.ends_with("dXNlcjpwYXNz")) {
+                client.write_all(b"HTTP/1.1 407 No\r\n\r\n").unwrap();
+                continue;
+            }
+            client.write_all(b"HTTP/1.1 200 OK\r\n\r\n").unwrap();
+            let server = TcpStream::connect(&target).unwrap();
+            copy(client.try_clone().unwrap(), server.try_clone().unwrap());
+            copy(server, client);
+        }
+    });
+    url
+}
+
+#[tokio::test]
+async fn a_bucket_behind_a_proxy_that_requires_a_kms_key_takes_backups() {
+    let mock = Mock::start();
+    mock.bucket().kms_key = Some("alias/backups");
+    let proxy = start_proxy(&mock);
+    let cluster = Cluster::start(1, &[]).await;
+    for number in 0..9 {
+        put(&cluster, 0, &format!("large/{number}"), &number.to_string().repeat(1 << 20)).await;
+    }
+    let back_up = |proxy: &str, kms_key: &str| {
+        let mut command = with_keys();
+        command.env("KONTIKI_S3_PROXY", proxy).env("KONTIKI_S3_SSE_KMS_KEY_ID", kms_key);
+        command.args(["backup", "now", "--to", PLACE, "--s3-endpoint=http://bucket.invalid"]);
+        outcome(command.args(["--endpoints", &cluster.client_url(0)]))
+    };
+    has(&back_up(&proxy.replace(":pass@", ":other@"), "alias/backups").unwrap_err(), "HTTP status 407");
+    has(&back_up(&proxy, "").unwrap_err(), "AccessDenied");
+    back_up(&proxy, "alias/backups").unwrap();
+    backup(&mock, "verify", &[]).unwrap();
 }

@@ -16,6 +16,8 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
+use super::proxy::{self, Proxy};
+
 /// Longest time to connect, and for the handshake of TLS.
 const CONNECT: Duration = Duration::from_secs(10);
 /// Longest time for most requests, and how many bytes add a second to it.
@@ -91,6 +93,7 @@ impl Response {
 #[derive(Debug)]
 pub struct Client {
     tls: Option<Connector>,
+    proxy: Option<Proxy>,
     flags: &'static str,
     /// The flag or variable that names the server.
     setting: String,
@@ -103,9 +106,15 @@ impl Client {
         let tls = is_secure.then(|| Connector::for_http1(files)).transpose();
         Ok(Client {
             tls: tls.map_err(|error| with_our_flag(&error.problem, flags))?,
+            proxy: None,
             flags,
             setting: format!("--{flags}s3-endpoint"),
         })
+    }
+
+    /// A client that uses the proxy, if the environment names one.
+    pub fn through_proxy(self) -> Result<Client, String> {
+        Ok(Client { proxy: Proxy::from_environment()?, ..self })
     }
 
     /// A client for a server that another setting names.
@@ -127,10 +136,19 @@ impl Client {
         let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
         let port = uri.port_u16().unwrap_or(if self.tls.is_some() { 443 } else { 80 });
         let server = uri.authority().map_or(host, |authority| authority.as_str());
-        let connected =
-            timeout(CONNECT, TcpStream::connect((host, port))).await.unwrap_or_else(|late| Err(late.into()));
-        let socket =
-            connected.map_err(|error| format!("cannot connect to {server}: {error}. Check {}", self.setting))?;
+        let connecting = async {
+            match &self.proxy {
+                Some(proxy) => proxy.connect(&format!("{}:{port}", uri.host().unwrap_or_default())).await,
+                None => TcpStream::connect((host, port)).await,
+            }
+        };
+        let connected = timeout(CONNECT, connecting).await.unwrap_or_else(|late| Err(late.into()));
+        let socket = connected.map_err(|error| match &self.proxy {
+            Some(Proxy { address, .. }) => {
+                format!("cannot connect to {server} through {address}: {error}. Check {}", proxy::VARIABLE)
+            }
+            None => format!("cannot connect to {server}: {error}. Check {}", self.setting),
+        })?;
         let _ = socket.set_nodelay(true); // only for speed
         let bytes = request.range.map_or(request.body.len() as u64, |(first, last)| last - first);
         let time_limit = request.time_limit + Duration::from_secs(bytes / BYTES_PER_SECOND);

@@ -102,7 +102,11 @@ impl Issuer {
         let is_public =
             url.host().is_some_and(|host| host.ends_with(".amazonaws.com") || host.ends_with(".amazonaws.com.cn"));
         let ca_file = Some(options.ca_file.trim()).filter(|path| !path.is_empty() && !is_public).map(PathBuf::from);
-        match Client::new(url.scheme_str() == Some("https"), ca_file, "") {
+        let client = Client::new(url.scheme_str() == Some("https"), ca_file, "");
+        // A container's agent is on its own machine, which a proxy cannot reach.
+        let client =
+            if matches!(protocol, Protocol::Container) { client } else { client.and_then(Client::through_proxy) };
+        match client {
             Ok(client) => Ok(Issuer { url, client: client.named_by(setting), protocol }),
             Err(problem) => Err(CredentialsError::Issuer { issuer: setting.to_owned(), problem, may_pass: false }),
         }
