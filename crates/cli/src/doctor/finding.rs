@@ -49,6 +49,8 @@ pub const KINDS: &[(&str, Severity)] = &[
     ("quota-nearly-full", Warning),
     ("tenant-full", Warning),
     ("tenant-nearly-full", Warning),
+    ("open-access", Warning),
+    ("no-tls", Warning),
     ("tenants-not-isolated", Warning),
     ("certificate-expiring", Warning),
     ("duty-overdue", Warning),

@@ -5,6 +5,7 @@
 
 pub mod certificates;
 pub mod disks;
+pub mod exposure;
 pub mod finding;
 pub mod machine;
 pub mod memory;

@@ -132,6 +132,8 @@ fn of_cluster(health: &Health, found: &mut Found) -> Vec<String> {
             &finding.advice,
         ));
     }
+    let urls = stores().flat_map(|store| [&store.info.client_url, &store.info.peer_url]);
+    kontiki_cli::doctor::exposure::check(urls, found);
     if !health.has_backups {
         found.gap(
             "backups",

@@ -57,6 +57,17 @@ impl<'a> Case<'a> {
         row.map_or_else(|| visit.endpoint.clone(), |row| row.name.clone())
     }
 
+    /// The endpoint of a visit, with a scheme. It need not be the one that was used.
+    pub fn url_of(&self, visit: &Visit) -> String {
+        if visit.endpoint.contains("://") { visit.endpoint.clone() } else { format!("http://{}", visit.endpoint) }
+    }
+
+    /// Whether the doctor has a certificate or a login.
+    pub fn has_credentials(&self) -> bool {
+        let Settings { tls, login, .. } = self.settings;
+        tls.cert.is_some() || login.given().is_some() || login.auth_jwt_token.is_some()
+    }
+
     /// The visit to a member.
     pub fn visit(&self, id: u64) -> Option<&'a Visit> {
         self.cluster.visits.iter().find(|visit| visit.id == Some(id))
