@@ -39,7 +39,8 @@ pub fn with_flags(program: Command) -> Command {
         let name = command.get_name().to_owned();
         if CLIENT_COMMANDS.contains(&&*name) {
             let help = "Client profile from `kontiki init` or `kontiki cert`, with the endpoints, the certificates and \
-                        the backup destination. Flags override it, and it overrides environment variables";
+                        the backup destination. Flags override it, and it overrides environment variables. Its \
+                        backup destination does not apply to other --endpoints";
             command = command.arg(file("profile", help).env(VARIABLE));
         }
         if TRANSFER_COMMANDS.contains(&&*name) {
@@ -166,11 +167,23 @@ fn flags_of<'p>(profile: &'p Profile, line: &Line<'_>) -> Vec<(&'static str, &'p
     };
     // Beside a profile, a configuration file names the destination, if the command reads it from there.
     let has_own_file = line.typed("config-file").is_some() && !MEMBER_FILE_COMMANDS.contains(&names[0]);
-    if let Some(flag) = destination.filter(|_| !has_own_file) {
+    if let Some(flag) = destination.filter(|_| !has_own_file && !names_other_cluster(profile, line)) {
         keys.push(("backup-to", flag));
         keys.extend(DESTINATION_OPTIONS);
     }
     keys.into_iter().filter_map(|(key, flag)| Some((flag, profile.get(key)?))).collect()
+}
+
+/// Whether an endpoint was typed that the profile lacks. That cluster must neither get this one's data nor write among its backups.
+fn names_other_cluster(profile: &Profile, line: &Line<'_>) -> bool {
+    let addresses = |list: &OsStr| -> Vec<String> {
+        let address = |url: &str| url.trim().trim_start_matches("https://").trim_end_matches('/').to_owned();
+        list.to_string_lossy().split(',').map(address).collect()
+    };
+    let own = profile.get("endpoints").map(addresses).unwrap_or_default();
+    let Some((flag, _)) = line.find("endpoints").filter(|_| line.typed("endpoints").is_some()) else { return false };
+    let typed = line.matches.iter().filter_map(|matches| matches.try_get_raw(flag.get_id().as_str()).ok()?).flatten();
+    typed.flat_map(addresses).any(|address| !own.contains(&address))
 }
 
 #[cfg(test)]
@@ -199,12 +212,21 @@ mod tests {
             ("ctl @ get a --endpoints x:1 --cert y", "ctl --cacert=/a get a --endpoints x:1 --cert y".to_owned()),
             ("ctl lock @ a -- run --key b", format!("ctl {all} lock a -- run --key b")),
             ("backup now @", format!("backup now {all} --to=/b --age-key-file=/g")),
+            (
+                "backup now @ --endpoints https://e:1",
+                "backup now --endpoints https://e:1 --cacert=/a --cert=/c --key=/k --to=/b --age-key-file=/g"
+                    .to_owned(),
+            ),
+            (
+                "tenant restore t @ --endpoints x:1,e:1 --from /x",
+                "tenant --cacert=/a --cert=/c --key=/k restore t --endpoints x:1,e:1 --from /x".to_owned(),
+            ),
             ("backup list @ --from /x", "backup list --from /x --age-key-file=/g".to_owned()),
             ("tenant restore t @", format!("tenant {all} restore t --from=/b --age-key-file=/g")),
             ("tenant restore t @ --snapshot s", format!("tenant {all} restore t --snapshot s")),
             ("ranges backups now @", format!("ranges {all} backups now")),
             ("ranges backups verify @", format!("ranges {all} backups verify --from=/b --age-key-file=/g")),
-            ("ranges export @ --to t:1", format!("ranges {all} export --to t:1")),
+            ("ranges export @ --raw --to t:1", format!("ranges {all} export --raw --to t:1")),
             ("bench put @", format!("bench {all} put")),
             ("standby status @", "standby status --to=e:1 --to-cacert=/a --to-cert=/c --to-key=/k".to_owned()),
             ("import @ --from f:1", "import --to=e:1 --to-cacert=/a --to-cert=/c --to-key=/k --from f:1".to_owned()),

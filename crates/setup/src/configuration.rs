@@ -100,7 +100,9 @@ fn sharded_store(
     file.set("peer-advertise", &member.advertised(member.peer_port()));
     // A store that is not in its own list never bootstraps a cluster.
     let contacts = cluster.members.iter().filter(|other| start == Start::Bootstrap || *other != member);
-    file.set("join", &contacts.map(|other| other.advertised(other.port)).collect::<Vec<_>>().join(","));
+    if cluster.members.len() > 1 {
+        file.set("join", &contacts.map(|other| other.advertised(other.port)).collect::<Vec<_>>().join(","));
+    }
     if let Some(zone) = zone {
         file.set("zone", zone);
     }

@@ -15,6 +15,19 @@ fn a_new_operator_deploys_and_operates_the_sharded_store() {
     follow(Kind::Sharded);
 }
 
+#[test]
+fn a_cluster_of_one_member_starts() {
+    for store in ["etcd", "sharded"] {
+        let directory = tempfile::tempdir().unwrap();
+        let shell = super::shell::Shell::new(directory.path());
+        let port = crate::support::consecutive_ports(3)[0];
+        let printed =
+            shell.run(&format!("mkdir b; kontiki init --in-place --store {store} localhost:{port} --backup-to $PWD/b"));
+        let _member = shell.start(printed.lines().find_map(|line| line.strip_suffix(" &")).unwrap());
+        shell.until("kontiki status --profile kontiki-cluster/clients/admin", |is_healthy, _| is_healthy);
+    }
+}
+
 fn follow(kind: Kind) {
     let mut cluster = Secured::start(kind, "");
     let mut check = Section::under(PAGE, "Check the cluster");
@@ -24,6 +37,7 @@ fn follow(kind: Kind) {
     cluster.connect_application();
     only_granted_access_works(&cluster, kind);
     undo_a_deletion(&cluster);
+    cluster.shell.until("kontiki backup now", |is_saved, _| is_saved);
     renew_under_load(&cluster);
     add_a_member(&mut cluster, kind);
 }
@@ -42,7 +56,6 @@ fn only_granted_access_works(cluster: &Secured, kind: Kind) {
 }
 
 fn undo_a_deletion(cluster: &Secured) {
-    cluster.run("kontiki backup now");
     // The scheduled backups must have begun before the time of the restore, so a later time is tried until they have.
     let restore = cluster.commands(&mut Section::under(PAGE, "Undo a deletion"));
     crate::support::eventually(|| {
