@@ -28,6 +28,8 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 pub struct AuditSettings {
     path: String,
     prefixes: Vec<Vec<u8>>,
+    /// The size at which the file is rotated, or zero.
+    bytes_max: u64,
 }
 
 impl AuditSettings {
@@ -39,7 +41,11 @@ impl AuditSettings {
         if path.is_empty() && !prefixes.is_empty() {
             warnings.push(format!("--audit-log-prefixes has no effect, because --{FLAG} is not set"));
         }
-        (!path.is_empty()).then_some(AuditSettings { path, prefixes })
+        (!path.is_empty()).then_some(AuditSettings {
+            path,
+            prefixes,
+            bytes_max: settings.unsigned("audit-log-max-bytes"),
+        })
     }
 }
 
@@ -105,6 +111,17 @@ impl AuditFile {
         format!(r#"{{"time":"{}","member":{},"#, timestamp(SystemTime::now()), self.member)
     }
 
+    /// Any tenant can cause records, so without a limit it could fill the member's disk.
+    fn open_rotated(&self, path: &str) -> io::Result<File> {
+        let file = open(path)?;
+        let metadata = file.metadata()?;
+        if !metadata.is_file() || self.settings.bytes_max == 0 || metadata.len() < self.settings.bytes_max {
+            return Ok(file);
+        }
+        std::fs::rename(path, format!("{path}.old"))?;
+        open(path)
+    }
+
     fn write(&self) {
         let mut writer = self.writer.lock();
         let records = std::mem::take(&mut *self.pending.lock());
@@ -123,7 +140,7 @@ impl AuditFile {
         // The file is opened each time, so a tool that rotates it only has to rename it.
         let result = match self.settings.path.as_str() {
             STANDARD_OUTPUT => write_to(&mut io::stdout().lock()),
-            path => open(path).and_then(|mut file| write_to(&mut file)),
+            path => self.open_rotated(path).and_then(|mut file| write_to(&mut file)),
         };
         match result {
             Ok(()) => *writer = Writer { reported: dropped, has_failed: false },
@@ -176,7 +193,10 @@ mod tests {
     use super::*;
 
     fn log_at(path: &std::path::Path) -> AuditFile {
-        AuditFile::new(AuditSettings { path: path.to_str().unwrap().to_owned(), prefixes: Vec::new() }, "m\"0")
+        AuditFile::new(
+            AuditSettings { path: path.to_str().unwrap().to_owned(), prefixes: Vec::new(), bytes_max: 1_000 },
+            "m\"0",
+        )
     }
 
     fn lines(path: &std::path::Path) -> Vec<Value> {
@@ -197,6 +217,19 @@ mod tests {
         let lines = lines(&path);
         assert_eq!((log.dropped(), lines.len()), (3, 3));
         assert_eq!((&lines[0]["dropped"], &lines[1]["member"]), (&3.into(), &"m\"0".into()));
+    }
+
+    #[test]
+    fn a_full_file_replaces_the_one_before_it() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("audit");
+        let log = log_at(&path);
+        for number in 0..3 {
+            log.append(format!(r#"{{"number":{number},"method":"{}"}}"#, "x".repeat(1_000)).as_bytes());
+            log.write();
+        }
+        let numbers = |path| lines(path).iter().map(|line| line["number"].clone()).collect::<Vec<_>>();
+        assert_eq!([numbers(&path.with_extension("old")), numbers(&path)], [[1], [2]]);
     }
 
     #[test]

@@ -14,6 +14,7 @@ use kontiki_store::StoreError;
 use crate::arrival::ListenerKind;
 use crate::call::{self, Rest};
 use crate::grpc::Metadata;
+use crate::observe::Observation;
 use crate::selection::Selection;
 use crate::share::{Mode, Share};
 use crate::shared::Server;
@@ -49,6 +50,7 @@ pub(crate) async fn grpc(
     let server = match server {
         Ok(server) => server,
         Err(status) => {
+            Observation::refuse(default, &head, status.code());
             grpc::refuse(respond, &status);
             return None;
         }
@@ -98,7 +100,10 @@ pub(crate) async fn http(
     };
     let server = match selection.server(default, None, charge).await {
         Ok(server) => server,
-        Err(status) => return web::refuse(&status),
+        Err(status) => {
+            Observation::refuse(default, &head, status.code());
+            return web::refuse(&status);
+        }
     };
     let request = Request::from_parts(head, body);
     let response = share(&server).meter(mode, Box::pin(web::respond(&server, kind, arrival.secure, request))).await;

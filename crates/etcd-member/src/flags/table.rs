@@ -622,6 +622,12 @@ const LOGGING: &[Flag] = &[
          \"stdout\". The records contain no values or passwords",
     ),
     own(
+        "audit-log-max-bytes",
+        Unsigned,
+        "1073741824",
+        "Size at which the audit log is renamed to FILE.old, which replaces the previous one. 0 means no limit",
+    ),
+    own(
         "audit-log-prefixes",
         List,
         "",

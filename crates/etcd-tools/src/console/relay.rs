@@ -29,8 +29,8 @@ use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
 /// No other header of the browser reaches a member. Its cookies belong to other local servers.
-const FORWARDED: [HeaderName; 4] =
-    [header::ACCEPT, header::AUTHORIZATION, header::CONTENT_LENGTH, header::CONTENT_TYPE];
+const FORWARDED: [HeaderName; 5] =
+    [header::ACCEPT, header::AUTHORIZATION, header::CONTENT_LENGTH, header::CONTENT_TYPE, header::ORIGIN];
 /// The most that is read of a response that the relay looks into.
 const INSPECTED_BYTES_MAX: usize = 1 << 20;
 
@@ -148,6 +148,10 @@ impl Relay {
             None => self.connect_to_any().await?,
         };
         let host = target.address.uri(false).replace("http://", "");
+        // The member takes the page for its own, and still refuses what no browser may do.
+        if let Some(origin) = request.headers_mut().get_mut(header::ORIGIN) {
+            *origin = target.address.uri(target.has_tls).parse()?;
+        }
         request.headers_mut().insert(header::HOST, host.parse()?);
         request.headers_mut().insert(IDENTITY_HEADER, HeaderValue::from_static("certificate"));
         Ok(sender.send_request(request).await?)

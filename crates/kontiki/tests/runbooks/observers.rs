@@ -44,6 +44,10 @@ fn the_audit_log_and_top_name_the_client_behind_a_deletion_and_a_load() {
     assert_eq!(record(&cluster, "UserAdd", "OK")["arguments"], json!({ "user": "alice" }));
     assert_eq!(record(&cluster, "PUT /tenants/shop", "OK")["user"], "root");
     record(&cluster, "Authenticate", "OK");
+    cluster.run("kontiki tenant create bank --watches 77");
+    assert!(record(&cluster, "PUT /tenants/bank", "OK")["arguments"]["change"].as_str().unwrap().contains("77"));
+    cluster.shell.refused(&cluster.as_application("--tenant bank put greeting stolen"));
+    assert_eq!(record(&cluster, "Put", "PermissionDenied")["certificate"], "kontiki-tenant:shop");
     cluster.shell.refused("grep -e secret- -e unlisted audit-m?");
 
     let _load = cluster.shell.start(&format!("while true; do {}; done", cluster.as_application("get hot/key/1")));
@@ -85,7 +89,8 @@ impl Relay {
     fn request(&self, verb: &str, path: &str, body: &str) -> String {
         let mut socket = TcpStream::connect(&self.address).unwrap();
         let path = path.replace("SECRET", &self.secret);
-        let headers = format!("connection: close\r\ncontent-length: {}\r\n", body.len());
+        let headers = format!("origin: http://{}\r\n", self.address);
+        let headers = format!("{headers}connection: close\r\ncontent-length: {}\r\n", body.len());
         write!(socket, "{verb} {path} HTTP/1.1\r\nhost: {}\r\n{headers}\r\n{body}", self.address).unwrap();
         let mut response = String::new();
         socket.read_to_string(&mut response).unwrap();
@@ -109,6 +114,7 @@ fn the_console_acts_with_the_administrators_certificate_only_under_its_secret_ur
         for guess in ["", "/", "/SECRETx", "/at"] {
             assert!(relay.request(verb, &format!("{guess}{path}"), "").starts_with("HTTP/1.1 404"), "{guess}");
         }
+        assert!(kind != Kind::Etcd || relay.request("PUT", "/SECRET/tenants/new", "").starts_with("HTTP/1.1 403"));
         drop(cluster.members.remove(0));
         eventually(works);
     }

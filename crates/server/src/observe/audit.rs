@@ -16,6 +16,10 @@ use crate::methods::Method;
 
 /// The room for a typical record, in bytes.
 const RECORD_BYTES: usize = 384;
+/// Longer keys and names are cut, because even a refused request of a megabyte gets a record.
+const TEXT_BYTES_MAX: usize = 1024;
+/// Only nested transactions or a raised `--max-txn-ops` can change more keys than this.
+const KEYS_MAX: usize = 1024;
 
 /// Stores the records.
 #[doc(hidden)]
@@ -77,6 +81,8 @@ struct Record<'a> {
     method: &'a str,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     keys: Vec<ChangedKey<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    omitted_keys: Option<usize>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     arguments: BTreeMap<&'static str, &'a str>,
     result: Cow<'static, str>,
@@ -92,6 +98,8 @@ struct ChangedKey<'a> {
     range_end: Cow<'a, str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     encoding: Option<&'static str>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    truncated: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     lease: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -105,13 +113,19 @@ impl ChangedKey<'_> {
             Kind::Delete { range_end, deleted } => ("delete", range_end, 0, *deleted),
             Kind::Enqueue { lease } => ("enqueue", &[], *lease, None),
         };
+        let truncated = change.key.len().max(range_end.len()) > TEXT_BYTES_MAX;
+        let encode = |bytes: &[u8]| STANDARD.encode(&bytes[..bytes.len().min(TEXT_BYTES_MAX)]);
         let (key, range_end, encoding) = match (str::from_utf8(&change.key), str::from_utf8(range_end)) {
-            (Ok(key), Ok(range_end)) => (key.into(), range_end.into(), None),
-            _ => (STANDARD.encode(&change.key).into(), STANDARD.encode(range_end).into(), Some("base64")),
+            (Ok(key), Ok(range_end)) => (cut(key).into(), cut(range_end).into(), None),
+            _ => (encode(&change.key).into(), encode(range_end).into(), Some("base64")),
         };
         let lease = (lease != 0).then(|| format!("{lease:016x}"));
-        ChangedKey { op, key, range_end, encoding, lease, deleted }
+        ChangedKey { op, key, range_end, encoding, truncated, lease, deleted }
     }
+}
+
+fn cut(text: &str) -> &str {
+    (0..=TEXT_BYTES_MAX).rev().find_map(|end| text.get(..end.min(text.len()))).unwrap_or_default()
 }
 
 /// Whether a change can affect a key with this prefix.
@@ -139,13 +153,14 @@ impl Audit {
                 Some(&possible)
             }
             Subject::Arguments(pairs) => {
-                arguments.extend(pairs.iter().map(|(name, text)| (*name, text.as_str())));
+                arguments.extend(pairs.iter().map(|(name, text)| (*name, cut(text))));
                 None
             }
         };
         let is_wanted =
             |change: &&Change| self.prefixes.is_empty() || self.prefixes.iter().any(|prefix| touches(change, prefix));
-        let keys: Vec<ChangedKey<'_>> = changes.into_iter().flatten().filter(is_wanted).map(ChangedKey::of).collect();
+        let mut wanted = changes.into_iter().flatten().filter(is_wanted);
+        let keys: Vec<ChangedKey<'_>> = wanted.by_ref().take(KEYS_MAX).map(ChangedKey::of).collect();
         if changes.is_some() && keys.is_empty() {
             return;
         }
@@ -154,8 +169,9 @@ impl Audit {
             user: progress.user.as_deref(),
             certificate: call.client.certificate.as_deref(),
             address: call.client.address,
-            method: call.operation.name(),
+            method: cut(call.operation.name()),
             keys,
+            omitted_keys: Some(wanted.count()).filter(|count| *count > 0),
             arguments,
             result: match progress.code.unwrap_or(Code::Unknown) {
                 Code::Ok => "OK".into(),
@@ -175,6 +191,13 @@ impl Audit {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_long_key_is_cut_between_two_characters() {
+        let change = Change { key: "€".repeat(TEXT_BYTES_MAX).into(), kind: Kind::Put { lease: 0 } };
+        let shown = ChangedKey::of(&change);
+        assert_eq!((shown.key.len(), shown.truncated, shown.encoding), (TEXT_BYTES_MAX - 1, true, None));
+    }
 
     #[test]
     fn a_deletion_touches_every_prefix_that_its_range_overlaps() {

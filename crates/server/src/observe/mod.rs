@@ -57,6 +57,16 @@ pub(crate) enum Operation {
 }
 
 impl Operation {
+    /// What an HTTP request asks for, if it is a call or changes a tenant.
+    pub(crate) fn of_request(verb: &http::Method, path: &str) -> Option<Operation> {
+        if let Some(info) = Method::at_path(path).or_else(|| Method::at_gateway(&path.replacen("/v3beta/", "/v3/", 1)))
+        {
+            return Some(Operation::Call(info.method));
+        }
+        let is_change = path.starts_with("/tenants") && verb != http::Method::GET;
+        is_change.then(|| Operation::Administration(format!("{verb} {path}")))
+    }
+
     fn name(&self) -> &str {
         match self {
             Operation::Call(method) => METHODS[*method as usize].names().1,
@@ -112,6 +122,21 @@ impl Observation {
 
     pub(crate) fn set_subject(&self, subject: Subject) {
         self.progress.lock().subject = subject;
+    }
+
+    /// Records a request that was turned away before it reached a tenant.
+    pub(crate) fn refuse(server: &Server, head: &http::request::Parts, code: Code) {
+        let operation = Operation::of_request(&head.method, head.uri.path());
+        if let Some(call) = operation.and_then(|operation| Observation::begin(server, &head.extensions, operation)) {
+            call.finish(code);
+        }
+    }
+
+    pub(crate) fn add_argument(&self, name: &'static str, text: String) {
+        match &mut self.progress.lock().subject {
+            Subject::Arguments(arguments) => arguments.push((name, text)),
+            subject => *subject = Subject::Arguments(vec![(name, text)]),
+        }
     }
 
     pub(crate) fn set_user(&self, user: &Arc<str>) {

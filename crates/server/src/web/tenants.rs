@@ -105,11 +105,12 @@ impl Query {
 }
 
 pub(super) async fn serve(server: &Arc<Server>, request: Request<Body>) -> Response<Body> {
-    let observation = (request.method() != Method::GET).then(|| {
-        let operation = Operation::Administration(format!("{} {}", request.method(), request.uri().path()));
-        Observation::begin(server, request.extensions(), operation)
-    });
-    let server = &server.observed(access::caller(&request), observation.flatten());
+    let operation = Operation::of_request(request.method(), request.uri().path());
+    let observation = operation.and_then(|operation| Observation::begin(server, request.extensions(), operation));
+    let server = &server.observed(access::caller(&request), observation);
+    if let Some(query) = request.uri().query() {
+        server.observe(|call| call.add_argument("query", query.to_owned()));
+    }
     let result = answer(server, request).await;
     server.observe(|call| call.finish(result.as_ref().map_or_else(Status::code, |_| tonic::Code::Ok)));
     match result {
@@ -151,19 +152,20 @@ async fn answer(server: &Arc<Server>, request: Request<Body>) -> Result<Value, S
         (&Method::GET, [name, "auth"]) => return show_auth(&existing(name)?, name).await,
         (&Method::GET, [name, "history"]) => return show_history(&existing(name)?, name).await,
         (&Method::PUT, [name]) => {
-            let change = certificates::checked(server, read::<Change>(body).await?)?;
+            let change = read_change(server, body).await?;
             let host = founded(name).await?;
             (Arc::clone(&host), host.create(name, &change).await)
         }
         (&Method::PATCH, [name]) => {
             let host = existing(name)?;
-            let change = certificates::checked(server, read(body).await?)?;
+            let change = read_change(server, body).await?;
             binds = certificates::bound_by(&change).next().is_some();
             (Arc::clone(&host), host.set(name, &change).await)
         }
         (&Method::DELETE, [name]) => (existing(name)?, existing(name)?.delete(name, query.keep(), query.which()).await),
         (&Method::POST, [name, "undelete"]) => {
             let Undeletion { name: new_name } = read(body).await?;
+            server.observe(|call| call.add_argument("name", new_name.as_deref().unwrap_or(name).to_owned()));
             (existing(name)?, existing(name)?.undelete(name, new_name.as_deref().unwrap_or(name)).await)
         }
         (&Method::PUT, [name, "root"]) => (existing(name)?, Ok(set_root(&existing(name)?, name, body).await?)),
@@ -202,6 +204,16 @@ async fn answer(server: &Arc<Server>, request: Request<Body>) -> Result<Value, S
         tenant_activity::add(server, &host, &mut shown);
     }
     Ok(shown)
+}
+
+async fn read_change(server: &Server, body: Body) -> Result<Change, Status> {
+    let change: Change = read(body).await?;
+    server.observe(|call| {
+        let mut fields = json!(change);
+        fields.as_object_mut().into_iter().for_each(|fields| fields.retain(|_, value| !value.is_null()));
+        call.add_argument("change", fields.to_string());
+    });
+    certificates::checked(server, change)
 }
 
 async fn find(host: &Host, name: &str) -> Result<Arc<Record>, Status> {
