@@ -29,6 +29,7 @@ const FLOORS: &[(&str, u8)] = &[
     ("store", 4),
     ("shards", 4),
     ("engine", 3),
+    ("setup", 4),
     ("backups", 3),
     ("cli", 2),
     ("etcd-health", 2),

@@ -14,7 +14,6 @@ use kontiki_store::StoreError;
 use crate::arrival::ListenerKind;
 use crate::call::{self, Rest};
 use crate::grpc::Metadata;
-use crate::observe::Observation;
 use crate::selection::Selection;
 use crate::share::{Mode, Share};
 use crate::shared::Server;
@@ -50,7 +49,7 @@ pub(crate) async fn grpc(
     let server = match server {
         Ok(server) => server,
         Err(status) => {
-            Observation::refuse(default, &head, status.code());
+            default.observe_refusal(&head, status.code());
             grpc::refuse(respond, &status);
             return None;
         }
@@ -101,7 +100,7 @@ pub(crate) async fn http(
     let server = match selection.server(default, None, charge).await {
         Ok(server) => server,
         Err(status) => {
-            Observation::refuse(default, &head, status.code());
+            default.observe_refusal(&head, status.code());
             return web::refuse(&status);
         }
     };

@@ -16,6 +16,7 @@ use super::interface::{Destination, Listing, PART};
 mod address;
 mod credentials;
 mod encryption;
+mod environment;
 mod http;
 mod proxy;
 mod refusal;

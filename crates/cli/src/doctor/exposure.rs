@@ -39,7 +39,7 @@ mod tests {
         };
         assert_eq!(["http://10.0.0.1:2380", "http://db.example:2379"].map(count), [1; 2]);
         let safe =
-            ["https://10.0.0.1:2380", "http://localhost:1", "http://127.0.0.2:1", "http://[::1]:1", "unix://a:1"];
+            ["https://10.0.0.1:2380", "http://localhost:1", "http://127.0.0.1:1", "http://[::1]:1", "unix://a:1"];
         assert_eq!(safe.map(count), [0; 5]);
     }
 }

@@ -69,8 +69,8 @@ fn experimental_spellings_mean_the_same() {
 #[test]
 fn mistakes_say_what_and_what_to_do() {
     assert!(message(&["--datadir", "x"]).contains("did you mean --data-dir?"));
-    assert!(message(&["--election-timeout", "1s"]).contains("--election-timeout: \"1s\""));
-    assert!(message(&["--quota-backend-bytes", "100GiB"]).contains("a number of bytes"));
+    assert!(message(&["--election-timeout", "soon"]).contains("--election-timeout: \"soon\""));
+    assert!(message(&["--quota-backend-bytes", "plenty"]).contains("--quota-backend-bytes: \"plenty\""));
     assert!(message(&["--name"]).contains("--name=VALUE"));
     assert!(message(&["--pre-vote", "never"]).contains("unexpected argument \"never\""));
     assert!(message(&["--name", "--data-dir=/x"]).contains("flag --name needs a value"));

@@ -8,7 +8,7 @@ use kontiki_api::rpc;
 use kontiki_kv::{self as kv, Access, KeyRange, Need, OperationError, check};
 use tonic::Status;
 
-use crate::observe::Describe;
+use crate::observe::{Describe, Subject};
 use crate::shared::Settings;
 use crate::{convert, errors, queue_keys};
 
@@ -26,6 +26,12 @@ pub(crate) trait NeedsPermission: Describe {
 
 /// For methods whose rule does not depend on the request.
 pub(crate) struct NoRequest;
+
+impl Describe for NoRequest {
+    fn subject(&self) -> Subject {
+        Subject::Nothing
+    }
+}
 
 impl NeedsPermission for NoRequest {
     fn needs(&self, _: &Settings) -> Result<Vec<Need>, Status> {

@@ -22,7 +22,7 @@ use crate::access;
 use crate::grpc::{self, MessageReader, Metadata, ResponseStream, within};
 use crate::methods::{Kind, Method};
 use crate::metrics;
-use crate::observe::{Observation, Operation};
+use crate::observe::Operation;
 use crate::services::exchange::only_message;
 use crate::services::long_range::LongRange;
 use crate::shared::{Server, StatusForm, Terms};
@@ -98,7 +98,7 @@ fn for_caller(server: &Server, method: Method, request: &Request<RequestStream>)
             if wanted == kontiki_etcd_health::status::TYPED { StatusForm::Typed } else { StatusForm::WithDuties };
         return Some(server.reporting_status(form, access::caller(request)));
     }
-    let observation = Observation::begin(server, request.extensions(), Operation::Call(method));
+    let observation = server.observation_of(request.extensions(), Operation::Call(method));
     (server.store.auth_enabled() || observation.is_some())
         .then(|| server.observed(access::caller(request), observation))
 }

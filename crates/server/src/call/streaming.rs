@@ -13,7 +13,7 @@ use tonic::{Code, Status};
 
 use crate::grpc::{self, MessageReader, Metadata, ResponseStream, within};
 use crate::methods::{Method, MethodInfo};
-use crate::observe::{Observation, Operation};
+use crate::observe::Operation;
 use crate::services::{election, health, lease_keep_alive, range_stream, snapshot, watch};
 use crate::shared::{Server, Terms};
 use crate::traces::Span;
@@ -83,11 +83,8 @@ fn admit(
     let wanted =
         if info.method == Method::Snapshot { snapshot::Wanted::by(request.headers()) } else { Default::default() };
     // Backups and standbys ask for the timelines all the time, and those contain no data.
-    let observation = if wanted.timelines {
-        None
-    } else {
-        Observation::begin(server, request.extensions(), Operation::Call(info.method))
-    };
+    let observation =
+        if wanted.timelines { None } else { server.observation_of(request.extensions(), Operation::Call(info.method)) };
     // A stream may still be open when authentication is switched on.
     let server = server.observed(access::caller(&request), observation);
     let requests = grpc::requests(request.into_body(), server.settings.message_bytes_max(), gzip);

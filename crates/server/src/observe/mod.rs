@@ -14,12 +14,12 @@ use std::sync::Arc;
 use http::Extensions;
 use kontiki_api::rpc::ResponseHeader;
 use kontiki_rpc_server::Arrival;
+use kontiki_store::tenants::Record;
 use kontiki_sync::Mutex;
 use tonic::Code;
 
 use crate::methods::{METHODS, Method};
 use crate::ranking::Sampler;
-use crate::shared::Server;
 
 pub use audit::{Audit, AuditLog};
 pub(crate) use subject::{Describe, Effects, Subject};
@@ -93,16 +93,20 @@ pub(crate) struct Observation {
     observers: Arc<Observers>,
     client: Client,
     /// `None` for the default tenant.
-    tenant: Option<Arc<kontiki_store::tenants::Record>>,
+    tenant: Option<Arc<Record>>,
     operation: Operation,
     progress: Mutex<Progress>,
 }
 
 impl Observation {
     /// `None` if nothing is interested in this call.
-    pub(crate) fn begin(server: &Server, request: &Extensions, operation: Operation) -> Option<Arc<Observation>> {
+    pub(crate) fn begin(
+        observers: &Arc<Observers>,
+        tenant: Option<&Arc<Record>>,
+        request: &Extensions,
+        operation: Operation,
+    ) -> Option<Arc<Observation>> {
         let client = request.get::<Client>()?;
-        let observers = &server.settings.observers;
         // These streams stay open for as long as their clients like, so they belong to no sample.
         let is_endless = matches!(
             operation,
@@ -113,7 +117,7 @@ impl Observation {
             Arc::new(Observation {
                 observers: Arc::clone(observers),
                 client: client.clone(),
-                tenant: server.tenant.as_ref().map(|scope| Arc::clone(&scope.tenant.record)),
+                tenant: tenant.cloned(),
                 operation,
                 progress: Mutex::default(),
             })
@@ -122,14 +126,6 @@ impl Observation {
 
     pub(crate) fn set_subject(&self, subject: Subject) {
         self.progress.lock().subject = subject;
-    }
-
-    /// Records a request that was turned away before it reached a tenant.
-    pub(crate) fn refuse(server: &Server, head: &http::request::Parts, code: Code) {
-        let operation = Operation::of_request(&head.method, head.uri.path());
-        if let Some(call) = operation.and_then(|operation| Observation::begin(server, &head.extensions, operation)) {
-            call.finish(code);
-        }
     }
 
     pub(crate) fn add_argument(&self, name: &'static str, text: String) {

@@ -5,8 +5,6 @@ use kontiki_api::election::{CampaignRequest, LeaderRequest, ProclaimRequest, Res
 use kontiki_api::lock::{LockRequest, UnlockRequest};
 use kontiki_api::rpc::{self, RequestOp, request_op::Request, response_op::Response};
 
-use crate::access::NoRequest;
-
 #[derive(Debug, Default)]
 pub(crate) enum Subject {
     /// The method says it all, or the request could not be decoded.
@@ -209,7 +207,6 @@ fn grant(request: &rpc::AuthRoleGrantPermissionRequest) -> Subject {
 }
 
 describe! {
-    NoRequest: |_| Subject::Nothing;
     rpc::RangeRequest: |it| Subject::Read(Some(it.key.clone()));
     rpc::PutRequest: |it| Subject::Changes(vec![Change::put(it)]);
     rpc::DeleteRangeRequest: |it| deletion(&it.key, &it.range_end);

@@ -30,7 +30,7 @@ use crate::grpc::Metadata;
 use crate::memory::Budgets;
 use crate::methods::{METHODS, Method, MethodInfo};
 use crate::metrics::Metrics;
-use crate::observe::{Observation, Observers};
+use crate::observe::{Observation, Observers, Operation};
 use crate::options::{Console, Feature, Versions};
 use crate::origins::Origins;
 use crate::share::Mode;
@@ -214,6 +214,20 @@ impl Server {
     /// The same for one call, which may be observed.
     pub(crate) fn observed(&self, caller: Caller, observation: Option<Arc<Observation>>) -> Arc<Server> {
         Arc::new(Server { caller, observation, ..self.clone() })
+    }
+
+    /// The record for a new call, if anything is interested in it.
+    pub(crate) fn observation_of(&self, request: &http::Extensions, operation: Operation) -> Option<Arc<Observation>> {
+        let tenant = self.tenant.as_ref().map(|scope| &scope.tenant.record);
+        Observation::begin(&self.settings.observers, tenant, request, operation)
+    }
+
+    /// Records a request that was turned away before it reached a tenant.
+    pub(crate) fn observe_refusal(&self, head: &http::request::Parts, code: Code) {
+        let operation = Operation::of_request(&head.method, head.uri.path());
+        if let Some(call) = operation.and_then(|operation| self.observation_of(&head.extensions, operation)) {
+            call.finish(code);
+        }
     }
 
     /// Adds to the record of the call, if it has one.

@@ -15,7 +15,7 @@ use crate::access;
 use crate::call::dispatch::{self, UnaryResponse};
 use crate::grpc::{self, Metadata, within};
 use crate::methods::{Kind, Method, MethodInfo};
-use crate::observe::{Observation, Operation};
+use crate::observe::Operation;
 use crate::shared::memory::Held;
 use crate::shared::{Server, Terms};
 
@@ -65,7 +65,7 @@ pub(crate) async fn serve(server: &Arc<Server>, request: Request<Body>) -> Respo
         return text(StatusCode::BAD_REQUEST, IGNORED);
     }
     caller.token = grpc::token(&plain).or(caller.token);
-    let server = &server.observed(caller, Observation::begin(server, &head.extensions, Operation::Call(info.method)));
+    let server = &server.observed(caller, server.observation_of(&head.extensions, Operation::Call(info.method)));
     match info.kind {
         Kind::Unary => unary(server, info, terms, body).await,
         Kind::ServerStream | Kind::BidiStream => gateway_stream::serve(server, info, terms, body),

@@ -24,7 +24,7 @@ use super::{certificates, gateway, gateway_error, health, tenant_activity};
 use crate::access;
 use crate::arrival::CommonName;
 use crate::errors;
-use crate::observe::{Observation, Operation};
+use crate::observe::Operation;
 use crate::shared::Server;
 use crate::shared::tenant::{name_urls, port_urls};
 use crate::tenant_names::CERTIFICATE_PREFIX;
@@ -106,7 +106,7 @@ impl Query {
 
 pub(super) async fn serve(server: &Arc<Server>, request: Request<Body>) -> Response<Body> {
     let operation = Operation::of_request(request.method(), request.uri().path());
-    let observation = operation.and_then(|operation| Observation::begin(server, request.extensions(), operation));
+    let observation = operation.and_then(|operation| server.observation_of(request.extensions(), operation));
     let server = &server.observed(access::caller(&request), observation);
     if let Some(query) = request.uri().query() {
         server.observe(|call| call.add_argument("query", query.to_owned()));

@@ -2,7 +2,7 @@
 
 use rusty_s3::{Bucket, UrlStyle};
 
-use super::credentials::variable;
+use super::environment::variable;
 use crate::destination::error::InvalidSetting;
 
 /// How to reach a destination. An empty text means the default.

@@ -10,6 +10,7 @@ use std::path::PathBuf;
 use rusty_s3::Credentials;
 
 use super::address::DestinationOptions;
+use super::environment::{bare, variable};
 use super::temporary::{Issuer, Temporary};
 use crate::destination::error::CredentialsError;
 
@@ -51,15 +52,6 @@ impl Provider {
         temporary.expire();
         true
     }
-}
-
-/// The value of a variable, unless it is empty.
-pub fn variable(name: &str) -> Option<String> {
-    std::env::var(name).ok().map(|value| bare(&value).to_owned()).filter(|value| !value.is_empty())
-}
-
-fn bare(text: &str) -> &str {
-    text.trim().trim_matches(['"', '\''])
 }
 
 fn from_variables() -> Result<Option<Credentials>, CredentialsError> {

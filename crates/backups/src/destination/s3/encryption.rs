@@ -3,7 +3,7 @@
 use http::{HeaderMap, HeaderValue};
 use rusty_s3::S3Action;
 
-use super::credentials::variable;
+use super::environment::variable;
 
 const ALGORITHM: &str = "KONTIKI_S3_SSE";
 const KEY_ID: &str = "KONTIKI_S3_SSE_KMS_KEY_ID";

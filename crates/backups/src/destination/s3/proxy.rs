@@ -8,7 +8,7 @@ use percent_encoding::percent_decode_str;
 use tokio::io::{self, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use super::credentials::variable;
+use super::environment::variable;
 
 pub const VARIABLE: &str = "KONTIKI_S3_PROXY";
 const RESPONSE_BYTES_MAX: usize = 16 << 10;

@@ -15,7 +15,8 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use rusty_s3::Credentials;
 
 use super::address::{DestinationOptions, amazon_endpoint, is_amazon};
-use super::credentials::{credentials, variable};
+use super::credentials::credentials;
+use super::environment::variable;
 use super::http::{Client, Request, Response};
 use super::refusal::{self, element};
 use crate::destination::error::CredentialsError;
