@@ -21,7 +21,7 @@ export const SEARCH_TERMS = {
   "too many requests": ["faq"],
   "request is too large": ["faq"],
 
-  "production": ["etcd/bootstrap", "sharded/production"],
+  "production": ["etcd/bootstrap", "deploy"],
   "monitoring": ["monitoring"],
   "high availability": ["concepts/high-availability"],
   "multi-tenancy": ["concepts/tenants|etcd/tenants"],

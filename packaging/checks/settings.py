@@ -93,7 +93,7 @@ SAMPLES = {
     "tls-max-version": plain("TLS1.3"),
 }
 # Flags that exclude another flag. The others are checked together, which saves hundreds of renderings.
-ALONE = {"peer-cert-allowed-hostname"}
+ALONE = {"peer-cert-allowed-hostname", "allow-plaintext"}
 
 
 @dataclass
@@ -337,7 +337,8 @@ def check_store_settings(program: str, chart: Chart) -> None:
     for settings in combinations(flags):
         store = chart.render(as_yaml("settings:", settings)).container()
         # The stores must still accept their own certificate.
-        store.expect_flag("peer-cert-allowed-cn", "member," + settings.pop("peer-cert-allowed-cn").expected)
+        if names := settings.pop("peer-cert-allowed-cn", None):
+            store.expect_flag("peer-cert-allowed-cn", "member," + names.expected)
         store.expect_flag("backup-age-key-file", "/etc/kontiki/backup/age.key")
         expect_settings(store, settings)
         store.run(program, "--check-config")

@@ -3,8 +3,8 @@
 
 use std::process::Command;
 
-use super::tests::NOW;
-use super::{Authorities, Certificate, Purpose};
+use super::tests::{NOW, trust_der};
+use super::{Certificate, Purpose};
 
 const CASES: usize = 20_000;
 /// Our search checks fewer signatures than Go's. Among this many intermediates with equal names, it may miss a path.
@@ -17,8 +17,7 @@ fn certificates(text: &str) -> Vec<Vec<u8>> {
 
 fn verify(purpose: &str, trusted: &str, presented: &str) -> Result<(), String> {
     let purpose = if purpose == "client" { Purpose::Client } else { Purpose::Server };
-    let trusted = certificates(trusted).into_iter().map(Into::into).collect();
-    let authorities = Authorities::new(trusted, String::new(), crate::keys::algorithms().all)?;
+    let authorities = trust_der(certificates(trusted));
     let presented = certificates(presented);
     let presented: Vec<Certificate<'_>> = presented.iter().map(|der| Certificate::read(der).unwrap()).collect();
     let chain = authorities.verify(presented[0].clone(), &presented[1..], purpose, NOW);

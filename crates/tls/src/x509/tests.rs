@@ -58,7 +58,11 @@ impl Made {
 }
 
 fn trust(made: &[&Made]) -> Authorities {
-    let certificates = made.iter().map(|made| CertificateDer::from(made.der.clone())).collect();
+    trust_der(made.iter().map(|made| made.der.clone()).collect())
+}
+
+pub(super) fn trust_der(certificates: Vec<Vec<u8>>) -> Authorities {
+    let certificates = certificates.into_iter().map(CertificateDer::from).collect();
     Authorities::new(certificates, "ca.crt".to_owned(), keys::algorithms().all).unwrap()
 }
 
