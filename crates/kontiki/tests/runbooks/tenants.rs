@@ -143,13 +143,15 @@ fn the_whole_cluster_is_lost() {
 #[test]
 fn accidental_deletion() {
     let mut page = Section::page("etcd/runbooks/accidental-deletion.md");
-    let mut drill = Drill::start(1, "backup-to: /var/backups/kontiki\nbackup-changes-interval: 100ms").with_tenant();
+    let backups = "backup-to: /var/backups/kontiki\nbackup-changes-interval: 100ms";
+    let mut drill = Drill::start(1, &format!("{backups}\naudit-log-file: /var/lib/kontiki/audit.log")).with_tenant();
     let ctl = drill.ctl.clone();
     let all = ALL.replace("kontiki ctl", &ctl);
     drill.shell.run(&KEYS.replace("kontiki ctl", &ctl));
     let expected = drill.shell.run(&all);
     drill.shell.run(&format!("{ctl} del app/ --prefix"));
 
+    drill.shell.until(&drill.filled(0, &page.commands(), &[]), |_, found| found.contains(r#""tenant":"#));
     let watch = drill.data_commands(&mut page);
     let watch = drill.filled(0, &watch, &[("PREFIX", "app/")]);
     let line = drill.shell.start(&watch).line_with(r#""type":1"#);

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use kontiki_backups::Host;
-use kontiki_backups::destination::{Destination, DestinationError, Listing};
+use kontiki_backups::destination::{Cause, Destination, DestinationError, Listing};
 use kontiki_shards::backup::{Layer, Manifest};
 use kontiki_shards::{RangeId, Span};
 use kontiki_sync::Mutex;
@@ -28,6 +28,8 @@ struct Memory {
     files: Mutex<BTreeMap<String, Vec<u8>>>,
     /// One operation fails after this many more have succeeded.
     fails_after: Mutex<Option<u64>>,
+    /// No file can be read until it has been fetched from an archive.
+    is_archived: bool,
 }
 
 fn failure(text: &str) -> DestinationError {
@@ -60,6 +62,9 @@ impl Destination for Memory {
 
     fn read(&self, path: &str) -> Result<Box<dyn Read + '_>, DestinationError> {
         self.count_operation()?;
+        if self.is_archived {
+            return Err(DestinationError::failed("read", path, Cause::Archived(String::new())));
+        }
         let bytes = self.files.lock().get(path).cloned().ok_or_else(|| failure("no such file"))?;
         Ok(Box::new(Cursor::new(bytes)))
     }
@@ -312,4 +317,15 @@ fn the_change_log_before_the_oldest_backup_is_removed_when_a_backup_expires() {
     let files = |it: &Repository| [100, 101].map(|start| it.timeline_path(hour(start))).to_vec();
     assert_eq!(left_of(&[backup(90, 0), backup(100, 0)], files), [false, true]);
     assert_eq!(left_of(&[backup(100, 0)], files), [true, true]);
+}
+
+#[test]
+fn an_unreadable_backup_replaces_an_older_one_only_if_it_is_archived() {
+    for is_archived in [false, true] {
+        let destination = Arc::new(Memory { is_archived, ..Memory::default() });
+        let repository =
+            Repository { host: Host::real(), destination, cluster: 1, branch: 1, thresholds: Default::default() };
+        let backup = Backup { at: Timestamp::of_millis(1), base: Timestamp::ZERO, is_scheduled: true };
+        assert_eq!(is_restorable(&repository, &backup, &Layers::new()), is_archived);
+    }
 }

@@ -134,3 +134,55 @@ fn each_branch_has_files_of_its_own() {
     let first = catalog(&[10], &[], &[]).repository;
     assert_eq!(Catalog::read(&first.with_branch(2)).unwrap().backups, []);
 }
+
+/// Writes each segment with one change for each of its seconds.
+fn fill_segments(catalog: &Catalog) {
+    for segment in &catalog.log.segments {
+        let change = |number: u64| kontiki_txn::KeyChange {
+            key: "key".into(),
+            start: Timestamp::ZERO,
+            commit: second(number),
+            value: None,
+            previous: None,
+        };
+        let seconds = segment.after.physical() / 1_000 + 1..=segment.until.physical() / 1_000;
+        let mut file = BlockWriter::default();
+        file.add(&Block::Changes(seconds.map(change).collect()));
+        catalog.repository.destination.write(&catalog.repository.segment_path(segment), &file.finish().0).unwrap();
+    }
+}
+
+#[test]
+fn overlapping_segments_yield_each_change_up_to_the_moment_once() {
+    let catalog = catalog(&[10], &[(8, 13), (11, 17)], &[]);
+    fill_segments(&catalog);
+    let chosen = catalog.choose(moment(None, Some(15))).unwrap();
+    for (wants_more, expected) in [(true, &[11, 12, 13, 14, 15][..]), (false, &[11, 12, 13])] {
+        let mut seconds = Vec::new();
+        let mut take = |changes: Vec<kontiki_txn::KeyChange>| {
+            seconds.extend(changes.iter().map(|change| change.commit.physical() / 1_000));
+            wants_more
+        };
+        chosen.changes(&mut take).unwrap();
+        assert_eq!(seconds, expected);
+    }
+}
+
+#[test]
+fn a_choice_knows_its_pieces_and_says_when_raw_keys_are_older() {
+    let catalog = catalog(&[10], &[(10, 15)], &[]);
+    let choose = |time| catalog.choose(moment(None, Some(time))).unwrap();
+    assert_eq!((choose(10).bytes(), choose(10).pieces(&Span::new("a", "b")).count()), (4, 1));
+    assert!(choose(10).describe().starts_with("cluster 1 as of 1970-01-01T00:00:10.000Z"));
+    assert!(!choose(10).describe().contains("Raw keys"));
+    assert!(choose(12).describe().ends_with("Raw keys were restored as of 1970-01-01T00:00:10.000Z."));
+}
+
+#[tokio::test]
+async fn a_corrupt_layer_is_found_before_the_restore_begins() {
+    // The layers of this catalog are not valid files.
+    let chosen = catalog(&[10], &[], &[]).choose(Moment::default()).unwrap();
+    let observer: Arc<dyn crate::progress::Observer> = Arc::new(crate::progress::Silent);
+    let checked = chosen.check(vec![Span::new("", "")], &observer).await;
+    assert!(matches!(checked, Err(RestoreError::UnusableBackup { .. })));
+}
