@@ -43,7 +43,7 @@ impl Watch {
                 }
                 match replica.leads.then(|| self.leaders.insert((range.id, term), *store)) {
                     Some(None) => site.journal.say("range", format!("store {store} leads {} in term {term}", range.id)),
-                    Some(Some(other)) if other != *store => {
+                    Some(Some(other)) if other != *store && !(lost > 0 && has_removed(stores, other, range.id)) => {
                         let what = format!("the stores {other} and {store} lead range {} in term {term}", range.id);
                         site.fail("Election Safety", what);
                     }
@@ -76,6 +76,12 @@ impl Watch {
             }
         }
     }
+}
+
+/// Whether a running store has no replica of the range. The term of a leader whose range was merged away just as the other stores
+/// were lost is then known to no survivor, and an outdated replica that is forced may use it again.
+fn has_removed(stores: &Replicas, store: StoreId, range: RangeId) -> bool {
+    stores.iter().any(|(id, replicas)| *id == store && replicas.iter().all(|replica| replica.descriptor.id != range))
 }
 
 /// Stores repair damage and differences by themselves, which would hide a bug that causes them.

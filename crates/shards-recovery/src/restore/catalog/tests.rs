@@ -138,12 +138,8 @@ fn each_branch_has_files_of_its_own() {
 /// Writes each segment with one change for each of its seconds.
 fn fill_segments(catalog: &Catalog) {
     for segment in &catalog.log.segments {
-        let change = |number: u64| kontiki_txn::KeyChange {
-            key: "key".into(),
-            start: Timestamp::ZERO,
-            commit: second(number),
-            value: None,
-            previous: None,
+        let change = |number: u64| {
+            serde_json::from_value(serde_json::json!({ "key": "key", "start": 0, "commit": second(number) })).unwrap()
         };
         let seconds = segment.after.physical() / 1_000 + 1..=segment.until.physical() / 1_000;
         let mut file = BlockWriter::default();
