@@ -2,7 +2,7 @@
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use kontiki_tls::{Connector, ConnectorFiles, Validity};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -78,6 +78,21 @@ pub async fn presented<W: AsyncRead + AsyncWrite + Unpin>(
     let handshake = async { connector.connect(host, wire.await?, limit).await.map_err(|error| error.to_string()) };
     let stream = timeout(limit, handshake).await.map_err(|_| format!("timed out connecting after {limit:?}"))??;
     Ok(Validity::presented(&stream))
+}
+
+/// The same for a peer port. If it gets a client's certificate, its log advises to trust the clients' CA, which would open the
+/// port to all of them. So the certificate is sent only if the handshake fails quickly without it.
+pub async fn presented_to_peers<W: AsyncRead + AsyncWrite + Unpin, F: Future<Output = Result<W, String>>>(
+    own: &ConnectorFiles,
+    host: &str,
+    wire: impl Fn() -> F,
+    limit: Duration,
+) -> Result<Vec<Validity>, String> {
+    let began = Instant::now();
+    match presented(&ConnectorFiles::default(), host, wire(), limit).await {
+        Err(_) if began.elapsed() < limit => presented(own, host, wire(), limit).await,
+        result => result,
+    }
 }
 
 /// Checks certificates at a time in seconds since 1970.

@@ -34,6 +34,9 @@ fn follow(kind: Kind) {
     cluster.shell.until(&check.commands(), |is_healthy, _| is_healthy);
     cluster.shell.until(&cluster.filled(&check.commands()), |_, said| said.contains("No problems found."));
 
+    // Such advice would open the peer port to every client.
+    assert!(cluster.members.iter().all(|member| !member.output().contains("Add that CA's certificate")));
+
     cluster.connect_application();
     only_granted_access_works(&cluster, kind);
     undo_a_deletion(&cluster);

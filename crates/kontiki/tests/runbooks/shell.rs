@@ -98,7 +98,7 @@ pub struct Running {
 }
 
 impl Running {
-    fn output(&self) -> String {
+    pub fn output(&self) -> String {
         String::from_utf8_lossy(&std::fs::read(self.output.path()).unwrap()).into_owned()
     }
 

@@ -46,7 +46,7 @@ function createTable(title, columns) {
   const body = el("tbody");
   const head = el("tr", {}, ...["Tenant", ...columns, "Requests/s", "Bytes/s"].map((column) => el("th", { scope: "col" }, column)));
   const table = el("div", { class: "scrolls surface", tabindex: 0, role: "region", "aria-label": title },
-    el("table", { class: "tenants" }, el("thead", {}, head), body));
+    el("table", { class: "tenants load" }, el("thead", {}, head), body));
   return {
     element: el("section", {}, el("h2", {}, title), table),
     /** @param {Row[]} rows @param {"requests" | "bytes"} order */

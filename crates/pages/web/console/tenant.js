@@ -126,7 +126,7 @@ function describe(tenant) {
 function backups(tenant) {
   const { backup, backupInterval } = tenant;
   if (!backupInterval) return [["Schedule", "none (--backup-to is not set)"]];
-  const lag = backup?.lag_ms ? "due in the next full backup" : "none";
+  const lag = backup?.lag_ms ? "not yet in a full backup" : "none";
   return [
     ["Schedule", `every ${span(backupInterval / 1000)}, if the tenant has changed`],
     ["Latest full backup", backup?.taken_ms ? `${moment(backup.taken_ms)} (${lastBackup(tenant)})` : backup ? "none found" : "unknown"],

@@ -109,7 +109,12 @@ fn add_member(
         Store::Sharded => String::new(),
     };
     let start = instructions::start(&directory.cluster, &member, &path);
-    Ok(format!("Created {}.\n\nAdd the member to the cluster:\n\n{register}{start}", path.display()))
+    Ok(format!(
+        "Created {}.\n\nIf you have added options to the other members, such as an audit log, add them to its {} too. Then \
+         add the member to the cluster:\n\n{register}{start}",
+        path.display(),
+        store.configuration_file()
+    ))
 }
 
 fn add_tenant(

@@ -69,6 +69,8 @@ async fn examine(referral: Referral) -> Result<Found, String> {
     };
     let (machine, health) = tokio::join!(machine::look(dir.into_iter().collect()), cluster);
     disks::check(&machine, STORE, (machine_only, slow_sync), &mut found);
+    let stores = health.iter().flatten().flat_map(|health| &health.status.stores);
+    let peer_urls: Vec<String> = stores.map(|store| store.info.peer_url.clone()).collect();
     let ports = match health {
         Some(Ok(health)) => of_cluster(&health, &mut found),
         Some(Err(failure)) => {
@@ -86,8 +88,12 @@ async fn examine(referral: Referral) -> Result<Found, String> {
     let fetch = async |url: &String| {
         let address = url.split_once("://").map_or(&url[..], |(_, address)| address).trim_end_matches('/');
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
-        let wire = async { TcpStream::connect(address).await.map_err(|error| error.to_string()) };
-        let read = certificates::presented(&own, host, wire, timeout).await;
+        let wire = || async { TcpStream::connect(address).await.map_err(|error| error.to_string()) };
+        let read = if peer_urls.contains(url) {
+            certificates::presented_to_peers(&own, host, wire, timeout).await
+        } else {
+            certificates::presented(&own, host, wire(), timeout).await
+        };
         Certificates { origin: Origin::Port(url.clone()), read, is_forbidden: false }
     };
     let uses_tls = |url: &&String| url.starts_with("https://") || own.ca_file.is_some() && !url.contains("://");

@@ -35,16 +35,20 @@ pub async fn presented(context: &Context, facts: &Facts) -> Vec<Certificates> {
         let mut answers = facts.answers.iter().filter(|answer| answer.relayed_for.is_none());
         answers.any(|answer| answer.endpoint == *url && answer.status.is_ok())
     };
-    let fetch = async |url: &String| Certificates {
+    let fetch = async |(url, is_peer): (&String, bool)| Certificates {
         origin: if has_answered(url) { Origin::Endpoint(url.clone()) } else { Origin::Port(url.clone()) },
-        read: fetch(context, url).await,
+        read: fetch(context, url, is_peer).await,
         is_forbidden: false,
     };
-    join_all(of_clients.chain(of_peers).map(fetch)).await
+    join_all(of_clients.map(|url| (url, false)).chain(of_peers.map(|url| (url, true))).map(fetch)).await
 }
 
-async fn fetch(context: &Context, url: &str) -> Result<Vec<Validity>, String> {
+async fn fetch(context: &Context, url: &str, is_peer: bool) -> Result<Vec<Validity>, String> {
     let address = Address::parse(url)?;
-    let wire = async { address.open(None).await.map_err(|trouble| trouble.text) };
-    certificates::presented(context.tls.files(), address.host(), wire, context.settings.command_timeout).await
+    let wire = || async { address.open(None).await.map_err(|trouble| trouble.text) };
+    let (own, host, limit) = (context.tls.files(), address.host(), context.settings.command_timeout);
+    if is_peer {
+        return certificates::presented_to_peers(own, host, wire, limit).await;
+    }
+    certificates::presented(own, host, wire(), limit).await
 }
