@@ -77,7 +77,7 @@ async function secured(store) {
   const directory = fs.mkdtempSync(path.join(os.tmpdir(), 'kontiki-console-'));
   const [cluster, backups] = ['cluster', 'backups'].map(name => path.join(directory, name));
   fs.mkdirSync(backups);
-  // Each member needs three consecutive ports. The system does not hand out ports in this range by itself.
+  // Each member needs three consecutive ports. These are below the range of ephemeral ports.
   const first = 20000 + 9 * Math.floor(Math.random() * 1000);
   const addresses = [0, 3, 6].map(offset => `127.0.0.1:${first + offset}`);
   execFileSync(program, ['init', '--in-place', `--store=${store}`, `--dir=${cluster}`, `--backup-to=${backups}`, ...addresses]);

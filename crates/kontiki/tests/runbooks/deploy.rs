@@ -46,9 +46,9 @@ fn follow(kind: Kind) {
 }
 
 fn only_granted_access_works(cluster: &Secured, kind: Kind) {
-    cluster.run("kontiki cert issue app stranger");
+    cluster.run("kontiki cert issue app outsider");
     let command = if kind == Kind::Etcd { "ctl" } else { "ranges" };
-    let read = format!("kontiki {command} --profile kontiki-cluster/clients/stranger/profile.yaml get greeting");
+    let read = format!("kontiki {command} --profile kontiki-cluster/clients/outsider/profile.yaml get greeting");
     assert!(cluster.shell.refused(&read).contains("denied"));
     let secrets = cluster.run("cat kontiki-cluster/secrets/*");
     cluster.shell.refused("kontiki init 127.0.0.1 --backup-to /backups");
