@@ -63,8 +63,5 @@ pub const FAILED_INSTALL_COUNTS: u8 = 154;
 /// A tenant's linearizable reads do not wait for the entries that a worker is still executing.
 pub const READS_OVERTAKE_WORKER: u8 = 159;
 
-/// A member that has heard a stale notice of its removal from a tenant's group refuses the tenant even after it is added.
-pub const STALE_REMOVAL_KEPT: u8 = 155;
-
 /// After a forced recovery, a tenant without a scheduled backup writes to the directory that the lost members name.
 pub const FIRST_DIRECTORY_SHARED: u8 = 176;
