@@ -218,6 +218,7 @@ pub const ALL: &[(&str, &str)] = &[
     ("levels: snapshot between releases", "a member received a snapshot from another release"),
     ("levels: newest reached", "at the end of a run, all members were at the level of the newest release"),
     ("tenant restores: backup of a copy", "a copy without timelines added a backup of a tenant"),
+    ("tenant restores: clone changed another tenant", "a clone and its original each wrote to one tenant"),
     ("tenant restores: cluster cloned", "a copy of the cluster served tenants and wrote backups"),
     ("tenant restores: disks rolled back", "the tenants continued on older copies of the disks"),
     ("tenant restores: lost members returned", "the members that a forced recovery had left behind were started"),

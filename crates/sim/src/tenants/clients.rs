@@ -35,6 +35,8 @@ pub enum Errand {
     Any,
     /// Reads a tenant, first without asking its leader and then linearizably. This counts as reaching the mark.
     Read { name: String, mark: &'static str },
+    /// Writes to a tenant, even while the other clients rest.
+    Write { name: String },
     /// Writes to a tenant, and then reads it at another member in that way.
     WriteThenRead { name: String, reader: NodeId, mark: &'static str },
 }
@@ -82,6 +84,7 @@ pub fn visit(world: &SharedWorld, spawner: &Spawner, member: NodeId, seed: u64, 
         match errand {
             Errand::Any => visit.act().await,
             Errand::Read { name, mark } => visit.probe(&name, mark).await,
+            Errand::Write { name } => visit.write_to(&name).await,
             Errand::WriteThenRead { name, reader, mark } => visit.write_then_probe(name, reader, mark).await,
         };
         // The member may have started again, and its new process counts from zero.
@@ -289,9 +292,13 @@ impl Visit {
         }
     }
 
+    async fn write_to(&mut self, name: &str) -> Option<()> {
+        let tenant = self.enter(name).await?;
+        self.write(&tenant).await
+    }
+
     async fn write_then_probe(&mut self, name: String, reader: NodeId, mark: &'static str) -> Option<()> {
-        let tenant = self.enter(&name).await?;
-        self.write(&tenant).await?;
+        self.write_to(&name).await?;
         visit(&self.world, &self.spawner, reader, self.random.next_u64(), Errand::Read { name, mark });
         Some(())
     }

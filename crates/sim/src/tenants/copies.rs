@@ -4,16 +4,18 @@
 //! Each is a simulated cluster of its own, with its own clients and checks. The time of the original stands still meanwhile.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_etcd_recovery::tenants::directory;
 use kontiki_raft::NodeId;
-use kontiki_store::tenants::{ClusterBranch, Host, Roster, State};
+use kontiki_store::tenants::{ClusterBranch, Host, Record, Roster, State};
 use kontiki_world::{Random, SimDisk};
 
-use super::clients::written_value;
+use super::clients::{Errand, visit, written_value};
 use super::subject::Tenants;
 use super::world::{Elsewhere, World};
+use super::{backups, step, wait};
 use crate::cluster::Cluster;
 use crate::level_records::LevelRecords;
 use crate::marks::SharedMarks;
@@ -25,9 +27,8 @@ use crate::swarm::{Dice, Plan};
 
 const KEEPS_BACKUP: &str = "no branch loses its last backup";
 const ONE_WRITER: &str = "a branch has the tenants of one cluster";
-
-/// Lets a moment pass in a cluster, and checks it.
-type Step = fn(&mut Cluster<Tenants>) -> Result<(), Violation>;
+/// The first writes to a copy can arrive before it has a leader.
+const WRITE_ATTEMPTS: usize = 100;
 
 /// The disks of the members at one moment.
 pub struct Image {
@@ -102,7 +103,7 @@ impl Copies {
     }
 
     /// Does what is due.
-    pub fn act(&mut self, cluster: &mut Cluster<Tenants>, step: Step) -> Result<(), Violation> {
+    pub fn act(&mut self, cluster: &mut Cluster<Tenants>) -> Result<(), Violation> {
         if self.copies_at.is_some_and(|at| cluster.now() >= at)
             && let Some(image) = Image::take(cluster)
         {
@@ -117,41 +118,51 @@ impl Copies {
         let Some(due) = self.waiting.iter().position(|(at, ..)| cluster.now() >= *at) else { return Ok(()) };
         let (_, image, mark) = self.waiting.swap_remove(due);
         cluster.subject().world().marks.lock().reach(mark);
-        self.run(cluster, image, step, |_| Ok(()))
+        self.run(cluster, image, serve)
     }
 
-    /// Replaces the cluster with an earlier image of it, if one was kept for that. `finish` ends the work of that one.
-    pub fn roll_back(
-        &mut self,
-        cluster: &mut Cluster<Tenants>,
-        step: Step,
-        finish: impl FnOnce(&mut Cluster<Tenants>) -> Result<(), Violation>,
-    ) -> Result<(), Violation> {
+    /// Ends the run of a cluster that is at rest: with a rollback if an image was kept for that, or else perhaps with a clone.
+    pub fn finish(&mut self, cluster: &mut Cluster<Tenants>) -> Result<(), Violation> {
         // Another corrupt member could leave the image without a quorum.
-        let is_sound = cluster.plan().damageable.len() <= 1;
-        let Some(image) = self.for_rollback.take().filter(|_| is_sound) else { return Ok(()) };
+        if cluster.plan().damageable.len() > 1 || cluster.subject().world().backups.is_none() {
+            return Ok(());
+        }
+        let Some(image) = self.for_rollback.take() else {
+            return if self.random.one_in(3) { self.diverge_in_two_tenants(cluster) } else { Ok(()) };
+        };
         cluster.subject().world().marks.lock().reach("tenant restores: disks rolled back");
-        self.run(cluster, image, step, finish)
+        self.run(cluster, image, |copy, random| {
+            serve(copy, random)?;
+            copy.subject_mut().finish_work();
+            wait(copy, |world| (world.working() == 0).then_some(()).ok_or("requests do not end".to_owned()))?;
+            wait(copy, backups::have_caught_up)
+        })
+    }
+
+    /// The original writes to one tenant, and then a clone writes to another. No directory has had two writers, and the
+    /// settings are unchanged, so only the comparison of all tenants at the clone's start can tell the clusters apart.
+    fn diverge_in_two_tenants(&mut self, cluster: &mut Cluster<Tenants>) -> Result<(), Violation> {
+        let mut names = writable_tenants(&cluster.subject().world());
+        let Some(image) = Image::take(cluster).filter(|_| names.len() >= 2) else { return Ok(()) };
+        let [first, second] = [(); 2].map(|()| names.swap_remove(self.random.below(names.len() as u64) as usize));
+        cluster.subject().world().marks.lock().reach("tenant restores: clone changed another tenant");
+        write_and_back_up(cluster, &first, &mut self.random)?;
+        self.run(cluster, image, |copy, random| {
+            copy.subject_mut().finish_work();
+            write_and_back_up(copy, &second, random)
+        })
     }
 
     fn run(
         &mut self,
         original: &mut Cluster<Tenants>,
         image: Image,
-        step: Step,
-        finish: impl FnOnce(&mut Cluster<Tenants>) -> Result<(), Violation>,
+        work: impl FnOnce(&mut Cluster<Tenants>, &mut Random) -> Result<(), Violation>,
     ) -> Result<(), Violation> {
         let Some(backups) = original.subject().world().backups.clone() else { return Ok(()) };
         let before: BTreeSet<String> = backups.storage.files.files().keys().cloned().collect();
         let mut copy = self.start(original, image)?;
-        let until = copy.now() + Dice(&mut self.random).millis(2_000, 25_000);
-        let mut work = || {
-            while copy.now() < until {
-                step(&mut copy)?;
-            }
-            Ok(())
-        };
-        let outcome = work().and_then(|()| finish(&mut copy));
+        let outcome = work(&mut copy, &mut self.random);
         let (theirs, quotas, branches, unmixed) = {
             let world = copy.subject().world();
             let branches: Vec<ClusterBranch> = world.hosts().map(|(_, host)| branch_of(&world, host)).collect();
@@ -218,6 +229,42 @@ impl Copies {
         disks.iter().try_for_each(|(id, _)| copy.act(&Action::Start(Target::Member(id.0))))?;
         Ok(copy)
     }
+}
+
+/// Lets the clients of a copy work for some seconds.
+fn serve(copy: &mut Cluster<Tenants>, random: &mut Random) -> Result<(), Violation> {
+    let until = copy.now() + Dice(random).millis(2_000, 25_000);
+    while copy.now() < until {
+        step(copy)?;
+    }
+    Ok(())
+}
+
+fn writable_tenants(world: &World) -> Vec<String> {
+    let Some((_, host)) = world.hosts().next() else { return Vec::new() };
+    let is_writable = |tenant: &Arc<Record>| {
+        tenant.state == State::Serving && tenant.limits.quota_bytes != Some(1) && !host.replica(tenant.id).is_full
+    };
+    host.records().into_iter().filter(is_writable).map(|tenant| tenant.name.clone()).collect()
+}
+
+/// Writes to a tenant until a write is acknowledged, and waits for the backups.
+fn write_and_back_up(cluster: &mut Cluster<Tenants>, name: &str, random: &mut Random) -> Result<(), Violation> {
+    let acknowledged = cluster.subject().world().written.len();
+    let (world, spawner) = (cluster.subject().shared_world(), cluster.spawner().clone());
+    for _ in 0..WRITE_ATTEMPTS {
+        // The wait for the backups asks the first member for the tenant's revision.
+        let first = world.lock().hosts().next().map(|(id, _)| id);
+        if let Some(member) = first {
+            visit(&world, &spawner, member, random.next_u64(), Errand::Write { name: name.to_owned() });
+        }
+        step(cluster)?;
+        wait(cluster, |world| (world.working() == 0).then_some(()).ok_or("a write does not end".to_owned()))?;
+        if world.lock().written.len() > acknowledged {
+            break;
+        }
+    }
+    wait(cluster, backups::have_caught_up)
 }
 
 fn branch_of(world: &World, host: &Host) -> ClusterBranch {

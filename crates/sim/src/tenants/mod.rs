@@ -106,7 +106,7 @@ fn phases(cluster: &mut Cluster<Tenants>) -> Result<bool, Violation> {
                 copies.keep_lost_members(cluster, before);
             }
         }
-        copies.act(cluster, step)?;
+        copies.act(cluster)?;
         if corrupts_every.is_some_and(|pause| cluster.now() >= corrupted + pause) {
             corrupted = cluster.now();
             cluster.act(&Action::Rot(Target::Member(victim.0), RotPlace::State))?;
@@ -146,11 +146,7 @@ fn phases(cluster: &mut Cluster<Tenants>) -> Result<bool, Violation> {
     check_files(cluster)?;
     let checked = cluster.subject().world().check();
     let is_ordered = checked.map_err(|(property, what)| Violation { property, at: cluster.now(), what })?;
-    copies.roll_back(cluster, step, |copy| {
-        copy.subject_mut().finish_work();
-        wait(copy, |world| (world.working() == 0).then_some(()).ok_or("requests do not end".to_owned()))?;
-        wait(copy, backups::have_caught_up)
-    })?;
+    copies.finish(cluster)?;
     Ok(is_ordered)
 }
 

@@ -62,6 +62,10 @@ impl Tenants {
         self.world.lock()
     }
 
+    pub fn shared_world(&self) -> SharedWorld {
+        self.world.clone()
+    }
+
     /// Does all that the tenants see of a forced recovery, besides the removal of the other members.
     fn continue_alone(&self, birth: &mut Birth) -> Result<(), StartFailure> {
         let world = self.world();
