@@ -155,6 +155,12 @@ pub fn have_caught_up(world: &World) -> Result<(), String> {
     Ok(())
 }
 
+/// Every tenant's last revision can be restored, if only from its change log.
+pub fn have_saved_changes(world: &World) -> Result<(), String> {
+    let Some((backups, (_, host))) = world.backups.as_ref().zip(world.hosts().next()) else { return Ok(()) };
+    have_current_settings(&backups.storage.inspect(), world.lineage(), host)
+}
+
 /// A restore of all tenants would bring back exactly those that are served, as they are.
 fn have_current_settings(destination: &Arc<dyn Destination>, lineage: u64, host: &Host) -> Result<(), String> {
     let number = host.backup_tokens(Host::SETTINGS_ID).branch;

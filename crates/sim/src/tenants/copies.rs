@@ -248,7 +248,7 @@ fn writable_tenants(world: &World) -> Vec<String> {
     host.records().into_iter().filter(is_writable).map(|tenant| tenant.name.clone()).collect()
 }
 
-/// Writes to a tenant until a write is acknowledged, and waits for the backups.
+/// Writes to a tenant until a write is acknowledged, and waits until that can be restored.
 fn write_and_back_up(cluster: &mut Cluster<Tenants>, name: &str, random: &mut Random) -> Result<(), Violation> {
     let acknowledged = cluster.subject().world().written.len();
     let (world, spawner) = (cluster.subject().shared_world(), cluster.spawner().clone());
@@ -264,7 +264,8 @@ fn write_and_back_up(cluster: &mut Cluster<Tenants>, name: &str, random: &mut Ra
             break;
         }
     }
-    wait(cluster, backups::have_caught_up)
+    // By the next full backup, the settings would be renewed too, which would give the original away.
+    wait(cluster, backups::have_saved_changes)
 }
 
 fn branch_of(world: &World, host: &Host) -> ClusterBranch {
