@@ -15,7 +15,7 @@ use kontiki_world::{Random, SimDisk};
 use super::clients::{Errand, visit, written_value};
 use super::subject::Tenants;
 use super::world::{Elsewhere, World};
-use super::{backups, step, wait};
+use super::{backups, branches, step, wait};
 use crate::cluster::Cluster;
 use crate::level_records::LevelRecords;
 use crate::marks::SharedMarks;
@@ -43,6 +43,13 @@ pub struct Image {
 fn writes_of(world: &World) -> Elsewhere {
     let values = world.history.iter().cloned().filter_map(written_value).chain(world.values_before_force.clone());
     Elsewhere { values: values.collect(), roles: world.roles.keys().cloned().collect() }
+}
+
+/// What the clients of a copy have tried to write since its start.
+fn own_writes(copy: &World) -> Elsewhere {
+    let mut writes = writes_of(copy);
+    writes.values.retain(|value| !copy.values_before_force.contains(value));
+    writes
 }
 
 impl Image {
@@ -147,9 +154,14 @@ impl Copies {
         let [first, second] = [(); 2].map(|()| names.swap_remove(self.random.below(names.len() as u64) as usize));
         cluster.subject().world().marks.lock().reach("tenant restores: clone changed another tenant");
         write_and_back_up(cluster, &first, &mut self.random)?;
+        // The clone's own settings may lead elsewhere, once it has noticed the first tenant.
+        let of_original = branches::saved(&cluster.subject().world());
         self.run(cluster, image, |copy, random| {
             copy.subject_mut().finish_work();
-            write_and_back_up(copy, &second, random)
+            write_and_back_up(copy, &second, random)?;
+            let world = copy.subject().world();
+            let unmixed = branches::have_one_writer(&world, &own_writes(&world).values, of_original);
+            unmixed.map_err(|what| Violation { property: ONE_WRITER, at: copy.now(), what })
         })
     }
 
@@ -166,9 +178,8 @@ impl Copies {
         let (theirs, quotas, branches, unmixed) = {
             let world = copy.subject().world();
             let branches: Vec<ClusterBranch> = world.hosts().map(|(_, host)| branch_of(&world, host)).collect();
-            let mut writes = writes_of(&world);
-            writes.values.retain(|value| !world.values_before_force.contains(value));
-            let unmixed = super::branches::have_one_writer(&world, &writes.values);
+            let writes = own_writes(&world);
+            let unmixed = branches::have_one_writer(&world, &writes.values, Vec::new());
             (writes, world.quotas.clone(), branches, unmixed)
         };
         copy.drop_tasks();
