@@ -125,14 +125,17 @@ impl Comparison {
     fn attempt(&self, cluster: &Cluster<'_>) -> Result<bool, BackupError> {
         let Cluster { member, host, .. } = *cluster;
         let present = || cluster_branch::settings(host, cluster.branch.lineage);
+        let is_current = || Cluster::own(member, host).is_some_and(|now| now.branch == cluster.branch);
         let is_own = !cluster.is_lost()?
+            // Only now has the member caught up. In a former branch, no tenant would be compared, but all would count as done.
+            && (is_current() || planted(bug::COMPARED_IN_FORMER_BRANCH))
             && cluster.take_over()?
             && self.compare_all(cluster)?
             && settings_saving::save_deletions(cluster, &|cluster, next, saved| {
                 self.compare_undeleted(cluster, next, saved)
             })?
             && self.compare_undeleted(cluster, &present(), &SavedSettings::default())?
-            && Cluster::own(member, host).is_some_and(|now| now.branch == cluster.branch);
+            && is_current();
         self.0.lock().is_done |= is_own;
         Ok(is_own)
     }
