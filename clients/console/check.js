@@ -134,7 +134,13 @@ const parts = {
     await cluster.run('ctl', 'put', 'app/<b>key</b>', 'hello');
     const clientCertificates = [{ origin: cluster.origin, certPath: `${cluster.admin}/client.crt`, keyPath: `${cluster.admin}/client.key` }];
     const direct = await open(browser, `${cluster.origin}/ui/`, { ignoreHTTPSErrors: true, clientCertificates });
-    await until('a role without a login', async () => ['Leader', 'Follower'].includes(await role(direct, 'm0')));
+    await direct.getByText('To log in with a client certificate instead').waitFor();
+    await cluster.run('ctl', 'user', 'add', 'operator:secret');
+    await cluster.run('ctl', 'user', 'grant-role', 'operator', 'root');
+    await direct.getByLabel('User').fill('operator');
+    await direct.getByLabel('Password').fill('secret');
+    await direct.getByRole('button', { name: 'Log in' }).click();
+    await until('a role after the login', async () => ['Leader', 'Follower'].includes(await role(direct, 'm0')));
     await direct.close();
 
     const page = await open(browser, cluster.url);
@@ -161,8 +167,20 @@ const parts = {
     const cluster = await secured('sharded');
     const page = await open(browser, cluster.url);
     await inState(page, 'Healthy');
+    await until('the busiest prefix', async () => {
+      await page.getByRole('button', { name: 'Find the busiest clients' }).click();
+      await cluster.run('ranges', 'put', '<i>hot/key', 'value');
+      await page.getByRole('button', { name: 'Find the busiest clients', disabled: false }).waitFor();
+      return page.getByRole('cell', { name: '<i>hot/' }).isVisible();
+    });
+    await page.getByText('on 3 of 3 stores').waitFor();
+    await picture(page, 'sharded-load');
     await cluster.members[0].end();
     await inState(page, 'Degraded');
+    const [runbook] = await Promise.all([page.waitForEvent('popup'), page.getByRole('link', { name: /store-down/ }).first().click()]);
+    await runbook.getByRole('heading', { name: 'Symptoms' }).waitFor();
+    await picture(runbook, 'runbook');
+    await runbook.close();
     await cluster.end();
     return page;
   },

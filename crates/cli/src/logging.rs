@@ -20,10 +20,9 @@ use tracing_subscriber::util::SubscriberInitExt;
 use crate::ConfigError;
 
 mod rotation;
-mod timestamp;
 
+pub use kontiki_health::timestamp;
 use rotation::{RotatedFile, Rotation};
-pub use timestamp::timestamp;
 
 /// The values of the flags for logging, which a member and a store have alike.
 #[derive(Clone, Copy, Debug)]

@@ -107,6 +107,12 @@ impl Connection {
         Connection { origin: prefix.parse().unwrap_or_default(), ..self }
     }
 
+    /// The same connection, which sends a member's local token with each call.
+    pub(crate) fn with_local_token(mut self, token: Option<String>) -> Connection {
+        self.token.local = token.and_then(|token| token.parse().ok());
+        self
+    }
+
     /// The same connection, with this position in `--endpoints`.
     pub fn at(self, position: usize) -> Connection {
         Connection { position, ..self }
@@ -183,12 +189,12 @@ impl Connection {
 
     /// True if a token is sent with each call.
     pub fn logged_in(&self) -> bool {
-        self.token.0.lock().is_some()
+        self.token.login.lock().is_some()
     }
 
     /// The token that is sent with each call, for requests that do not use this connection.
     pub fn token(&self) -> Option<String> {
-        let token = self.token.0.lock();
+        let token = self.token.login.lock();
         token.as_ref()?.to_str().ok().map(str::to_owned)
     }
 
@@ -207,26 +213,32 @@ impl Connection {
 
 /// The token from the login, or none without a login. Copies share it.
 #[derive(Clone, Debug, Default)]
-pub struct Token(Arc<Mutex<Option<MetadataValue<Ascii>>>>);
+pub struct Token {
+    login: Arc<Mutex<Option<MetadataValue<Ascii>>>>,
+    local: Option<MetadataValue<Ascii>>,
+}
 
 impl Token {
     fn set(&self, token: &str) -> Result<(), Failure> {
         let value = token.parse().map_err(|_| {
             Failure::arguments("the authentication token contains characters that are not valid in an HTTP header")
         })?;
-        *self.0.lock() = Some(value);
+        *self.login.lock() = Some(value);
         Ok(())
     }
 
     fn clear(&self) {
-        *self.0.lock() = None;
+        *self.login.lock() = None;
     }
 }
 
 impl Interceptor for Token {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        if let Some(token) = &*self.0.lock() {
+        if let Some(token) = &*self.login.lock() {
             request.metadata_mut().insert("token", token.clone());
+        }
+        if let Some(token) = &self.local {
+            request.metadata_mut().insert(crate::http::LOCAL_TOKEN_HEADER, token.clone());
         }
         Ok(request)
     }

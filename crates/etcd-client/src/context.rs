@@ -54,6 +54,7 @@ pub struct Context {
     last: RefCell<Option<Rc<Connection>>>,
     /// See [`Context::patient`].
     is_patient: bool,
+    takes_either_store: bool,
 }
 
 impl Context {
@@ -74,7 +75,19 @@ impl Context {
     pub fn offline(mut settings: Settings) -> Context {
         settings.endpoints.retain(|endpoint| !endpoint.trim().is_empty()); // `a,` contains one endpoint
         let tls = TlsChoice::of(&settings);
-        Context { settings, tls, typed: OnceCell::new(), last: RefCell::default(), is_patient: false }
+        Context {
+            settings,
+            tls,
+            typed: OnceCell::new(),
+            last: RefCell::default(),
+            is_patient: false,
+            takes_either_store: false,
+        }
+    }
+
+    /// For a command that uses only what a sharded store serves too.
+    pub fn for_either_store(self) -> Context {
+        Context { takes_either_store: true, ..self }
     }
 
     /// Keeps trying to connect until the command timeout, if that is longer than the dial timeout. etcdctl does so, and
@@ -333,7 +346,8 @@ impl Context {
     pub async fn http_with(&self, endpoint: &str, request: Request<'_>, body: http::Body) -> Result<Response, String> {
         let (address, path) = (Address::parse(endpoint)?, self.settings.path_prefix() + request.path);
         let request = Request { path: &path, ..request };
-        request.send_with(&address, self.tls.for_address(&address)?.map(|_| self.tls.files()), body).await
+        let tls = self.tls.for_address(&address)?.map(|_| self.tls.files());
+        request.send_with(&address, tls, self.settings.local_token().as_deref(), body).await
     }
 
     /// Connects to this endpoint only. An error is the reason as text.
@@ -378,8 +392,10 @@ impl Context {
         let limits =
             Limits { send: at_most(self.settings.max_request_bytes), receive: at_most(self.settings.max_recv_bytes) };
         let connection = Connection::over(channel, limits, names, endpoint).below(&self.settings.path_prefix());
+        let connection = connection.with_local_token(self.settings.local_token());
         match connection.identify().await {
             Ok(Server::Member) => Ok(connection),
+            Ok(Server::ShardedStore) if self.takes_either_store => Ok(connection),
             Ok(Server::ShardedStore) => Err(Trouble::sharded_store()),
             Ok(Server::Silent) => {
                 probe::why_alone(&address, tls.map(|_| self.tls.files())).await.map_or(Ok(connection), Err)

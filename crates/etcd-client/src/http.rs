@@ -20,6 +20,15 @@ const BYTES_MAX: usize = 128 << 20;
 
 /// Asks a member to identify the client by its certificate, as it does over gRPC. etcd ignores it.
 pub const IDENTITY_HEADER: &str = "kontiki-identity";
+/// Carries the token from a member's data directory. Other members, and etcd, ignore it.
+pub(crate) const LOCAL_TOKEN_HEADER: &str = "kontiki-local-token";
+
+/// A new connection.
+pub struct Opened {
+    pub wire: Box<dyn Wire>,
+    /// The value of [`IDENTITY_HEADER`] for its requests.
+    pub identity: String,
+}
 
 /// The body of a request.
 pub type Body = http_body_util::combinators::UnsyncBoxBody<Bytes, std::io::Error>;
@@ -65,20 +74,21 @@ impl Request<'_> {
 
     /// Sends the request on a connection of its own, with TLS if there are files for it.
     pub async fn send(&self, address: &Address, tls: Option<&ConnectorFiles>) -> Result<Response, String> {
-        self.send_with(address, tls, empty()).await
+        self.send_with(address, tls, None, empty()).await
     }
 
-    /// The same with a body.
+    /// The same with a body, and perhaps a member's local token.
     pub fn send_with<'a>(
         &'a self,
         address: &'a Address,
         tls: Option<&'a ConnectorFiles>,
+        local_token: Option<&'a str>,
         body: Body,
     ) -> BoxFuture<'a, Result<Response, String>> {
         Box::pin(async move {
             let asked = timeout(self.timeout, async {
-                let wire = open(address, tls, self.timeout).await?;
-                self.exchange(wire, &address.uri(false).replace("http://", ""), body).await
+                let opened = open(address, tls, self.timeout).await?;
+                self.exchange(opened, &address.uri(false).replace("http://", ""), local_token, body).await
             });
             let answered = asked.await.map_err(|_| format!("no response within {:?}", self.timeout))?;
             answered.map_err(|error| match error.source() {
@@ -90,12 +100,16 @@ impl Request<'_> {
 
     async fn exchange(
         &self,
-        wire: Box<dyn Wire>,
+        Opened { wire, identity }: Opened,
         host: &str,
+        local_token: Option<&str>,
         body: Body,
     ) -> Result<Response, Box<dyn Error + Send + Sync>> {
         let head = http::Request::builder().method(&self.method).uri(self.path).header(HOST, host);
-        let mut head = head.header(CONNECTION, "close").header(IDENTITY_HEADER, "certificate");
+        let mut head = head.header(CONNECTION, "close").header(IDENTITY_HEADER, identity);
+        if let Some(token) = local_token {
+            head = head.header(LOCAL_TOKEN_HEADER, token);
+        }
         if let Some(bytes) = hyper::body::Body::size_hint(&body).exact() {
             head = head.header(CONTENT_LENGTH, bytes);
         }
@@ -122,11 +136,13 @@ pub async fn open(
     address: &Address,
     tls: Option<&ConnectorFiles>,
     handshake_timeout: Duration,
-) -> Result<Box<dyn Wire>, Box<dyn Error + Send + Sync>> {
+) -> Result<Opened, Box<dyn Error + Send + Sync>> {
     let wire = address.open(None).await?;
-    let Some(files) = tls else { return Ok(wire) };
+    let Some(files) = tls else { return Ok(Opened { wire, identity: "token".to_owned() }) };
     let connector = Connector::for_http1(files.clone())?;
-    Ok(Box::new(Explained::from(connector.connect(address.host(), wire, handshake_timeout).await?)))
+    let stream = connector.connect(address.host(), wire, handshake_timeout).await?;
+    let identity = kontiki_tls::channel_binding(stream.get_ref().1).ok_or("the TLS handshake is incomplete")?;
+    Ok(Opened { wire: Box::new(Explained::from(stream)), identity })
 }
 
 fn seconds(time: SystemTime) -> f64 {
@@ -148,7 +164,12 @@ mod tests {
             far.write_all(bytes).await.unwrap();
         };
         let request = Request::get("/", Duration::MAX);
-        tokio::join!(request.exchange(Box::new(near), "host", empty()), server).0.ok()
+        tokio::join!(
+            request.exchange(Opened { wire: Box::new(near), identity: String::new() }, "host", None, empty()),
+            server
+        )
+        .0
+        .ok()
     }
 
     #[tokio::test]

@@ -66,6 +66,9 @@ pub struct Settings {
     // Accepted because scripts use it. It has no effect.
     #[arg(long, global = true, hide = true, env = variable("ETCDCTL_DEBUG"))]
     debug: bool,
+    // `--config-file` supplies this.
+    #[arg(long, global = true, hide = true)]
+    pub local_token_file: Option<std::path::PathBuf>,
     /// Names of these flags in the current command.
     #[arg(skip)]
     pub names: Names,
@@ -142,6 +145,12 @@ pub fn tenant(text: &str) -> Result<String, String> {
 }
 
 impl Settings {
+    /// Only root and the member's own user can read it. It is read for each connection, because it changes at a restart.
+    pub(crate) fn local_token(&self) -> Option<String> {
+        let token = std::fs::read_to_string(self.local_token_file.as_ref()?).ok()?;
+        token.bytes().all(|byte| byte.is_ascii_hexdigit()).then_some(token)
+    }
+
     /// What the paths of all requests begin with.
     pub fn path_prefix(&self) -> String {
         self.tenant.as_ref().map(|name| format!("/tenants/{name}/etcd")).unwrap_or_default()
@@ -203,6 +212,7 @@ impl Settings {
             discovery_srv_name: None,
             insecure_discovery: true,
             debug: false,
+            local_token_file: None,
             names: Names::Ctl,
         }
     }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use kontiki_cli::logging::{LogFlags, LogSettings};
 use kontiki_etcd_recovery::service::BackupSettings;
+use kontiki_rpc_server::observe::AuditSettings;
 use kontiki_server::Console;
 use kontiki_store::Given;
 use kontiki_tls::TlsFiles;
@@ -15,7 +16,6 @@ use self::connections::ConnectionSettings;
 use self::identity::IdentitySettings;
 use self::tenants::TenantSettings;
 pub use self::tenants::port_range;
-use crate::audit_log::AuditSettings;
 use crate::discovery::Discovery;
 use crate::flags::{ConfigError, Settings, bounded, choice, value_error};
 use crate::traces::TraceSettings;
@@ -170,6 +170,14 @@ pub struct ServerConfig {
     pub warnings: Vec<String>,
 }
 
+/// The data directory that these settings name or imply.
+pub fn data_dir_of(settings: &Settings) -> PathBuf {
+    match settings.text("data-dir") {
+        "" => PathBuf::from(format!("{}.etcd", settings.text("name"))),
+        path => PathBuf::from(path),
+    }
+}
+
 impl ServerConfig {
     /// Reads the values of the flags, fills in missing ones, and checks everything.
     pub fn settle(settings: &Settings) -> Result<ServerConfig, ConfigError> {
@@ -180,10 +188,7 @@ impl ServerConfig {
         printable("name", &name)?;
         printable("initial-cluster-token", settings.text("initial-cluster-token"))?;
         let (heartbeat_interval, election_timeout) = timing(settings)?;
-        let data_dir = match settings.text("data-dir") {
-            "" => PathBuf::from(format!("{name}.etcd")),
-            path => PathBuf::from(path),
-        };
+        let data_dir = data_dir_of(settings);
         let mut warnings = settings.warnings.clone();
         let listen_client = listened(settings, "listen-client-urls", &mut warnings)?;
         let advertise_peer = urls(settings, "initial-advertise-peer-urls")?;
@@ -245,7 +250,12 @@ impl ServerConfig {
             client_tls: tls::client(settings)?,
             peer_tls: tls::peer(settings)?,
             traces: TraceSettings::settle(settings)?,
-            audit: AuditSettings::settle(settings, &mut warnings),
+            audit: AuditSettings::of_flags(
+                settings.text("audit-log-file"),
+                settings.list("audit-log-prefixes"),
+                settings.unsigned("audit-log-max-bytes"),
+                &mut warnings,
+            ),
             log: log_settings(settings, &mut warnings)?,
             warnings,
             name,

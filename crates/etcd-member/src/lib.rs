@@ -6,10 +6,10 @@
 //! This crate is internal to the program `kontiki`: its items can change in any version.
 #![allow(missing_docs, rustdoc::private_intra_doc_links)]
 
-mod audit_log;
 pub mod config;
 mod discovery;
 pub mod flags;
+pub mod local_token;
 pub mod restore_mark;
 pub mod server;
 mod traces;

@@ -1,7 +1,11 @@
 //! How a command on a member's machine reaches that member, according to its configuration file.
 
+use std::path::PathBuf;
+
 use kontiki_cli::Failure;
+use kontiki_etcd_member::config::data_dir_of;
 use kontiki_etcd_member::flags::Settings;
+use kontiki_etcd_member::local_token;
 
 /// The endpoints and the certificates in a member's file, by the names of the clients' flags.
 pub fn connection(path: &str) -> Result<Vec<(&'static str, String)>, Failure> {
@@ -16,7 +20,12 @@ pub fn connection(path: &str) -> Result<Vec<(&'static str, String)>, Failure> {
             flags.extend([("cert", cert), ("key", key)]);
         }
     }
+    flags.push(("local-token-file", local_token_file(&file).display().to_string()));
     Ok(flags)
+}
+
+pub(crate) fn local_token_file(file: &Settings) -> PathBuf {
+    local_token::path(&data_dir_of(file))
 }
 
 /// Empty if the file names none.

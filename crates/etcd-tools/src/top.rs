@@ -62,6 +62,9 @@ fn seconds(text: &str) -> Result<u64, String> {
 #[derive(Deserialize)]
 struct Sample {
     seconds: f64,
+    /// The tenants are keyspaces then.
+    #[serde(default)]
+    sharded: bool,
     total: Count,
     clients: Vec<Counted<Client>>,
     prefixes: Vec<Counted<Prefix>>,
@@ -125,6 +128,7 @@ impl Rate {
 #[derive(Default)]
 struct Load {
     members: usize,
+    is_sharded: bool,
     total: Rate,
     clients: BTreeMap<Client, Rate>,
     prefixes: BTreeMap<Prefix, Rate>,
@@ -135,6 +139,7 @@ struct Load {
 impl Load {
     fn add(&mut self, sample: Sample) {
         self.members += 1;
+        self.is_sharded = sample.sharded;
         self.total.add(&sample.total, sample.seconds);
         for Counted { key, count } in sample.clients {
             self.clients.entry(key).or_default().add(&count, sample.seconds);
@@ -157,7 +162,7 @@ fn carry_out(TopArgs { duration, by, depth, limit, mut settings }: TopArgs) -> R
     settings.refuse_tenant()?;
     let runtime = runtime()?;
     runtime.block_on(settings.discover())?;
-    let load = runtime.block_on(measure(&Context::new(settings)?, duration, depth))?;
+    let load = runtime.block_on(measure(&Context::new(settings)?.for_either_store(), duration, depth))?;
     if load.members == 0 {
         return Err(Failure::error(format!("no member has reported its load: {}", load.problems.join("; "))));
     }
@@ -195,7 +200,9 @@ async fn measure(context: &Context, seconds: u64, depth: u8) -> Result<Load, Fai
             404 => Err("this needs an administrator's certificate, and a member of Kontiki 0.1.4 or later".to_owned()),
             _ => {
                 let refusal: Value = serde_json::from_str(&response.body).unwrap_or_default();
-                Err(printable(refusal["message"].as_str().unwrap_or(response.body.trim())))
+                Err(printable(
+                    refusal["message"].as_str().or(refusal["error"].as_str()).unwrap_or(response.body.trim()),
+                ))
             }
         }
     };
@@ -230,12 +237,13 @@ fn describe(load: &Load, clients: &[Row<'_, Client>], prefixes: &[Row<'_, Prefix
         [cell(&key.tenant), prefix].into_iter().chain(rate.cells()).collect()
     });
     let [requests, bytes] = load.total.cells();
-    let summary = format!("{requests} requests and {bytes} per second, on {}.\n", counted(load.members, "member"));
+    let (member, tenant) = if load.is_sharded { ("store", "keyspace") } else { ("member", "tenant") };
+    let summary = format!("{requests} requests and {bytes} per second, on {}.\n", counted(load.members, member));
     if clients.is_empty() {
         return summary;
     }
-    let titles = ["tenant", "user", "certificate", "address", "requests/s", "bytes/s"];
+    let titles = [tenant, "user", "certificate", "address", "requests/s", "bytes/s"];
     let clients = Table::new(&titles, client_rows.collect()).draw();
-    let prefixes = Table::new(&["tenant", "prefix", "requests/s", "bytes/s"], prefix_rows.collect()).draw();
+    let prefixes = Table::new(&[tenant, "prefix", "requests/s", "bytes/s"], prefix_rows.collect()).draw();
     format!("{summary}\nClients:\n{clients}\nKey prefixes:\n{prefixes}")
 }

@@ -16,9 +16,11 @@ mod size;
 mod span;
 #[cfg(test)]
 mod tests;
+mod timestamp;
 
 pub use judge::{ClusterHealth, Remedy, State, judge};
 pub use observation::{Condition, Group, Member, Observation, Trouble};
 pub use runbooks::Product;
 pub use size::{exact_size, size};
 pub use span::span;
+pub use timestamp::timestamp;

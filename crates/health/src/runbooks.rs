@@ -168,6 +168,7 @@ pub mod sharded {
         ("network-file-system", "docs/sharded/move-data-directory.md"),
         ("no-tls", "docs/sharded/tls.md"),
         ("memory-low", "docs/sharded/hardware.md"),
+        ("open-access", "docs/sharded/access.md"),
         ("open-files-low", "docs/sharded/hardware.md"),
         ("slow-disk", "docs/sharded/hardware.md"),
         ("unreachable", STORE_DOWN),

@@ -10,6 +10,7 @@ use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command};
 use kontiki_cli::Failure;
 use kontiki_etcd_tools::member_file;
+use kontiki_setup::Store;
 use kontiki_setup::profile::Profile;
 
 pub const VARIABLE: &str = "KONTIKI_PROFILE";
@@ -153,7 +154,7 @@ fn flags_of<'p>(profile: &'p Profile, line: &Line<'_>) -> Vec<(&'static str, &'p
     let is_transfer = TRANSFER_COMMANDS.contains(&names[0]);
     let [endpoints, cacert, cert, key] =
         if is_transfer { ["to", "to-cacert", "to-cert", "to-key"] } else { ["endpoints", "cacert", "cert", "key"] };
-    let mut keys = vec![("endpoints", endpoints), ("cacert", cacert)];
+    let mut keys = vec![("endpoints", endpoints), ("cacert", cacert), ("local-token-file", "local-token-file")];
     if line.typed(cert).is_none() && line.typed(key).is_none() {
         keys.extend([("cert", cert), ("key", key)]);
     }
@@ -171,7 +172,11 @@ fn flags_of<'p>(profile: &'p Profile, line: &Line<'_>) -> Vec<(&'static str, &'p
         keys.push(("backup-to", flag));
         keys.extend(DESTINATION_OPTIONS);
     }
-    keys.into_iter().filter_map(|(key, flag)| Some((flag, profile.get(key)?))).collect()
+    // The doctor cannot ask a cluster that is down which store it is.
+    let is_for_sharded_doctor =
+        names == ["doctor"] && profile.store == Some(Store::Sharded) && !names_other_cluster(profile, line);
+    let store = is_for_sharded_doctor.then_some(("store", OsStr::new("sharded")));
+    keys.into_iter().filter_map(|(key, flag)| Some((flag, profile.get(key)?))).chain(store).collect()
 }
 
 /// Whether an endpoint was typed that the profile lacks. That cluster must neither get this one's data nor write among its backups.

@@ -19,7 +19,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 pub fn ask<'a>(url: &'a str, method: Method, path: &'a str) -> BoxFuture<'a, Result<String, String>> {
     Box::pin(async move {
         let request = Request { method, path, token: None, timeout: TIMEOUT };
-        let response = request.send_with(&Address::parse(url)?, None, http::empty()).await?;
+        let response = request.send_with(&Address::parse(url)?, None, None, http::empty()).await?;
         match response.status {
             200 => Ok(response.body),
             EXISTS => Ok(String::new()),

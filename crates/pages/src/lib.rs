@@ -4,6 +4,7 @@
 //! All pages are plain files that any web server can serve. They use the same files in `common/`.
 
 pub mod console;
+pub mod manual;
 pub mod playground;
 pub mod ranges;
 

@@ -1,5 +1,5 @@
-//! What the servers of both stores share: ports, limits for connections, HTTP/1 and HTTP/2, gRPC's framing, and the
-//! text of metrics.
+//! What the servers of both stores share: ports, limits for connections, HTTP/1 and HTTP/2, gRPC's framing, the
+//! audit log, and the text of metrics.
 //!
 //! A server implements [`Service`], and gives it to [`Serving`] together with a [`Listener`]. The interface has
 //! concrete types and trait objects, so that the generic code of h2, hyper and rustls is compiled once, here.
@@ -13,6 +13,7 @@ pub mod gzip;
 mod listener;
 pub mod memory;
 pub mod metrics;
+pub mod observe;
 mod open_files;
 mod policy;
 mod service;

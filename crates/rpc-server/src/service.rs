@@ -19,6 +19,8 @@ use crate::memory::StreamTable;
 pub struct Arrival {
     /// The client's address. A Unix socket has none.
     pub address: Option<std::net::SocketAddr>,
+    /// True if the client is on this machine.
+    pub is_local: bool,
     /// True if the connection uses TLS or a Unix socket.
     pub secure: bool,
     /// The common name in the client's verified certificate, if that identifies its user.
@@ -27,6 +29,8 @@ pub struct Arrival {
     pub certificate_name: Option<Arc<str>>,
     /// The start of validity of that certificate, in seconds since 1970.
     pub certificate_not_before: Option<i64>,
+    /// The [channel binding](kontiki_tls::channel_binding) of a connection with such a certificate.
+    pub channel_binding: Option<String>,
     /// The host name that the client has asked for in its TLS handshake.
     pub server_name: Option<Box<str>>,
     /// Tells when the client's certificate is no longer trusted.

@@ -14,15 +14,16 @@ use kontiki_rpc_server::memory::RequestStream;
 use kontiki_rpc_server::{Arrival, Body, Calls, Limits, Service, Settings, calls, open_files_limit};
 use tonic::Status;
 
-use crate::arrival::{CommonName, ListenerKind};
+use crate::arrival::{CommonName, FirstHand, ListenerKind};
 use crate::call::Rest;
 use crate::connection_limits::within_open_files;
-use crate::identity::Identifier;
+use crate::identity::{Client, Identifier};
 use crate::options::ServerOptions;
 use crate::selection::Selection;
 use crate::shared::Server;
 use crate::tenant_connections::TenantConnections;
 use crate::tenant_names::in_certificate;
+use crate::{access, observe};
 use crate::{call, grpc, tenant_call, web};
 
 /// The settings for the connections of a listener.
@@ -107,10 +108,11 @@ impl Service for Endpoint {
                 }
             });
         }
-        add_name(&mut request, arrival);
-        self.server.settings.observers.notice(arrival, request.extensions_mut());
-        let Some(selection) = Selection::of(self.tenant, self.identifier.identify(arrival), arrival, &mut request)
-        else {
+        if access::is_first_hand(arrival, request.headers()) {
+            request.extensions_mut().insert(FirstHand);
+        }
+        let client = self.identify(arrival, &mut request);
+        let Some(selection) = Selection::of(self.tenant, client, arrival, &mut request) else {
             return Box::pin(web::respond(&self.server, self.kind, arrival.secure, request));
         };
         Box::pin(tenant_call::http(&self.server, selection, arrival, self.kind, request))
@@ -134,6 +136,19 @@ impl<'a> Beginning<'a> {
 }
 
 impl Endpoint {
+    /// Decides what the client may use, and adds to the request who it is.
+    fn identify<B>(&self, arrival: &Arrival, request: &mut Request<B>) -> Client {
+        let settings = &self.server.settings;
+        observe::notice(&settings.observers, arrival, request);
+        if settings.local_token.as_ref().is_some_and(|token| token.is_presented(arrival, request.headers())) {
+            request.extensions_mut().insert(CommonName("root".into()));
+            request.extensions_mut().insert(FirstHand);
+            return Client::Unconfined;
+        }
+        add_name(request, arrival);
+        self.identifier.identify(arrival)
+    }
+
     /// Whether the port or a host name selects a tenant. Its status and metrics are that customer's data.
     fn names_tenant<B>(&self, arrival: &Arrival, request: &Request<B>) -> bool {
         self.tenant.is_some() || Selection::hosts(arrival, request) != [None, None]
@@ -157,9 +172,8 @@ impl Endpoint {
                 self.begin(arrival, unsent, request, respond).rest().await
             }));
         }
-        add_name(&mut request, arrival);
-        self.server.settings.observers.notice(arrival, request.extensions_mut());
-        match Selection::of(self.tenant, self.identifier.identify(arrival), arrival, &mut request) {
+        let client = self.identify(arrival, &mut request);
+        match Selection::of(self.tenant, client, arrival, &mut request) {
             None => {
                 Beginning::DefaultTenant(call::begin(&self.server, unsent, request.map(RequestStream::Direct), respond))
             }

@@ -8,6 +8,8 @@
 //! | formerly bound | rejected | the same, if the member knows the binding |
 //! | any other, or none | rejected | unconfined |
 //!
+//! A client with the member's [local token](crate::arrival::LocalToken) is unconfined, whatever its certificate is.
+//!
 //! Strict identity mode tells administrators from all other clients by its flag alone. So a stale or unreadable tenant
 //! directory never makes an administrator, and never locks one out. Without that mode, an ordinary common name must
 //! wait until the member has read the directory once, and a binding takes effect only when the member learns of it.

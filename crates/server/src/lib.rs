@@ -34,7 +34,6 @@ mod observe;
 mod options;
 mod origins;
 mod queue_keys;
-mod ranking;
 mod selection;
 mod serve;
 mod services;
@@ -58,7 +57,6 @@ pub use memory::TENANT_REQUEST_MEMORY_DEFAULT;
 pub use methods::STANDBY_PATH;
 pub use methods::calls;
 pub use metrics::registry::{MetricFamily, MetricKind, metric_families};
-pub use observe::{Audit, AuditLog};
 pub use options::{Console, Feature, ServerOptions, Versions};
 pub use serve::{IdentityOptions, ServeError, TenantOptions, serve, serve_with_tenant_ports, serve_with_tenants};
 pub use services::snapshot::{

@@ -5,16 +5,16 @@ use std::mem::take;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use kontiki_rpc_server::observe::{AuditLog, Observers};
 use kontiki_rpc_server::{ListenSocket, OpenConnections, Serving};
 use kontiki_store::Store;
 
-use crate::arrival::ListenerKind;
+use crate::arrival::{ListenerKind, LocalToken};
 use crate::connection_limits::TENANT_CONNECTIONS_MIN;
 use crate::endpoint::{Endpoint, connection_settings};
 use crate::identity::Identifier;
 use crate::memory::{Budgets, TENANT_REQUEST_MEMORY_DEFAULT};
 use crate::metrics::Metrics;
-use crate::observe::{Audit, Observers};
 use crate::options::ServerOptions;
 use crate::origins::Origins;
 use crate::shared::{ENVELOPE_BYTES, Server, Settings};
@@ -77,7 +77,7 @@ pub struct TenantOptions {
     /// Which clients may use what.
     pub identity: IdentityOptions,
     /// Records the writes and the administration of all tenants.
-    pub audit: Option<Audit>,
+    pub audit: Option<Arc<AuditLog>>,
 }
 
 /// Which clients may use what.
@@ -90,6 +90,8 @@ pub struct IdentityOptions {
     pub requires_tenant: bool,
     /// The common names that the peer port is limited to. They cannot be bound to a tenant.
     pub peer_names: BTreeSet<String>,
+    /// A client on this machine that presents this token is an administrator, and the user `root`.
+    pub local_token: Option<String>,
 }
 
 /// As [`serve`], with the options for tenants.
@@ -115,13 +117,21 @@ pub async fn serve_with_tenants(
 fn begin(store: Store, mut options: ServerOptions, tenants: TenantOptions) -> Result<Serving, ServeError> {
     let mut serving = Serving::default();
     let metrics = Metrics::new(options.extensive_metrics, serving.counters());
-    let IdentityOptions { administrators, requires_tenant, peer_names } = tenants.identity;
+    let IdentityOptions { administrators, requires_tenant, peer_names, local_token } = tenants.identity;
     if let Some(tenants) = store.tenants().filter(|_| !administrators.is_empty()) {
         tenants.set_strict();
     }
     let budgets = Budgets::new(tenants.request_memory_bytes, options.request_bytes_max + ENVELOPE_BYTES);
     let observers = Arc::new(Observers { audit: tenants.audit, ..Observers::default() });
-    let settings = Settings { observers, budgets, administrators, peer_names, requires_tenant, ..settings(&options) };
+    let settings = Settings {
+        observers,
+        local_token: local_token.map(LocalToken::new),
+        budgets,
+        administrators,
+        peer_names,
+        requires_tenant,
+        ..settings(&options)
+    };
     let server = Arc::new(Server::new(store, settings, metrics, serving.stopping()));
     let clients = if options.http_listeners.is_empty() { ListenerKind::Clients } else { ListenerKind::Grpc };
     let connections = TenantConnections::new(tenants.connections_max);
@@ -178,6 +188,7 @@ pub(crate) fn settings(options: &ServerOptions) -> Settings {
         features: options.features.clone(),
         traces: options.traces.clone(),
         observers: Arc::default(),
+        local_token: None,
         budgets: Budgets::new(TENANT_REQUEST_MEMORY_DEFAULT, options.request_bytes_max + ENVELOPE_BYTES),
         administrators: BTreeSet::new(),
         peer_names: BTreeSet::new(),

@@ -2,7 +2,7 @@
 
 use kontiki_api::rpc::{TxnRequest, request_op::Request};
 
-use crate::ranking::{Ranking, Sampler};
+use kontiki_rpc_server::observe::{Ranking, Sampler};
 
 /// Longer keys are counted by their beginning.
 const KEY_BYTES_MAX: usize = 256;
@@ -24,25 +24,26 @@ pub(crate) enum Usage {
 pub(crate) type Keys = (Vec<u8>, Vec<u8>);
 
 /// The samples that are being taken. Each has a ranking for each [`Usage`], in the same order.
-pub(crate) type Traffic = Sampler<[Ranking<Keys>; 4]>;
+#[derive(Debug, Default)]
+pub(crate) struct Traffic(pub(crate) Sampler<[Ranking<Keys>; 4]>);
 
 impl Traffic {
     /// Counts one use of a key or a range.
     pub(crate) fn note(&self, usage: Usage, key: &[u8], range_end: &[u8]) {
         let cut = |bytes: &[u8]| bytes[..bytes.len().min(KEY_BYTES_MAX)].to_vec();
-        self.count(|rankings| rankings[usage as usize].add((cut(key), cut(range_end)), 1));
+        self.0.count(|rankings| rankings[usage as usize].add(&(cut(key), cut(range_end)), 1));
     }
 
     /// Counts several uses.
     pub(crate) fn note_all<'a>(&self, usage: Usage, keys: impl Iterator<Item = (&'a [u8], &'a [u8])>) {
-        if self.is_active() {
+        if self.0.is_active() {
             keys.for_each(|(key, range_end)| self.note(usage, key, range_end));
         }
     }
 
     /// Counts what a transaction does if its comparisons hold. Attempts that fail load the member, too.
     pub(crate) fn note_txn(&self, txn: &TxnRequest) {
-        if !self.is_active() {
+        if !self.0.is_active() {
             return;
         }
         let ops = if txn.success.is_empty() { &txn.failure } else { &txn.success };

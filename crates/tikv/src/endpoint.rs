@@ -63,13 +63,7 @@ impl Service for Endpoint {
         // The runtime's limit for one turn of a task would make it poll all other calls in vain. Their work is limited
         // anyway, by what the connection has read.
         calls(move |request, respond| {
-            tokio::task::unconstrained(call::serve(
-                &self.0,
-                Arc::clone(&share),
-                arrival.common_name.clone(),
-                request,
-                respond,
-            ))
+            tokio::task::unconstrained(call::serve(&self.0, Arc::clone(&share), arrival, request, respond))
         })
     }
 
@@ -80,7 +74,7 @@ impl Service for Endpoint {
             if let Some(Ok(host)) = head.uri.authority().map(|host| HeaderValue::from_str(host.as_str())) {
                 head.headers.insert(header::HOST, host);
             }
-            let caller = Caller::new(arrival.common_name.clone(), &head.headers);
+            let caller = Caller::new(arrival, &head.headers);
             let response = match tokio::time::timeout(READ_TIMEOUT, read_body(body)).await {
                 Ok(Ok(body)) => web::respond(&self.0, &caller, Request::from_parts(head, body)).await,
                 Ok(Err(status)) => bad_body(status),

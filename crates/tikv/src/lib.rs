@@ -12,6 +12,7 @@ mod envelope;
 mod grpc;
 mod introduction;
 mod method;
+mod observe;
 pub mod operator;
 mod remote;
 mod serve;
@@ -27,7 +28,7 @@ pub use kontiki_rpc_server::Limits;
 pub use remote::TikvCluster;
 pub use remote::{Remote, client};
 #[doc(hidden)]
-pub use serve::serve_with_administrator;
+pub use serve::{Oversight, serve_with_oversight};
 pub use serve::{ServerOptions, serve, serve_waiting, serve_with_limits};
 
 /// Runs the example in the README as a test.

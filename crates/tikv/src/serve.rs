@@ -5,6 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kontiki_rpc_server::observe::AuditLog;
 use kontiki_rpc_server::{Limits, ListenSocket, Listener, Serving};
 use kontiki_shards::{Store, Waiting};
 use kontiki_tls::{Acceptor, Connector};
@@ -48,22 +49,32 @@ pub async fn serve_with_limits(
     limits: Limits,
     shutdown: impl Future<Output = ()>,
 ) -> io::Result<()> {
-    serve_with_administrator(store, options, limits, None, shutdown).await
+    serve_with_oversight(store, options, limits, Oversight::default(), shutdown).await
 }
 
-/// As [`serve_with_limits`], with the common name of the only client that is admitted until permissions exist.
+/// Who may use a new cluster, and where its use is recorded.
+#[doc(hidden)]
+#[derive(Debug, Default)]
+pub struct Oversight {
+    /// The common name of the only client that is admitted until permissions exist.
+    pub initial_administrator: Option<String>,
+    /// Records writes and administration.
+    pub audit: Option<Arc<AuditLog>>,
+}
+
+/// As [`serve_with_limits`], with an initial administrator or an audit log.
 ///
 /// # Errors
 /// If the listener cannot be used.
 #[doc(hidden)]
-pub async fn serve_with_administrator(
+pub async fn serve_with_oversight(
     store: Store,
     options: ServerOptions,
     limits: Limits,
-    administrator: Option<String>,
+    oversight: Oversight,
     shutdown: impl Future<Output = ()>,
 ) -> io::Result<()> {
-    let serving = begin(store, options, limits, administrator)?;
+    let serving = begin(store, options, limits, oversight)?;
     shutdown.await;
     serving.end(STOP_TIMEOUT).await;
     Ok(())
@@ -71,10 +82,10 @@ pub async fn serve_with_administrator(
 
 /// A future is compiled in the crate that makes a trait object of it. Without this, that would be the crate of each caller.
 #[inline(never)]
-fn begin(store: Store, options: ServerOptions, limits: Limits, administrator: Option<String>) -> io::Result<Serving> {
+fn begin(store: Store, options: ServerOptions, limits: Limits, oversight: Oversight) -> io::Result<Serving> {
     let mut serving = Serving::default();
     let server =
-        Arc::new(Server::new(store, options.tls.clone(), options.connector, options.console, administrator, &serving));
+        Arc::new(Server::new(store, options.tls.clone(), options.connector, options.console, oversight, &serving));
     serving.run(Box::pin(crate::access::initial::grant(Arc::clone(&server))));
     serving.run(server.store.tend(server.client.clone()));
     #[cfg(feature = "console")]

@@ -19,6 +19,8 @@ mod acceptor;
 #[cfg(feature = "rustls")]
 mod barred;
 #[cfg(feature = "rustls")]
+mod binding;
+#[cfg(feature = "rustls")]
 mod ciphers;
 #[cfg(feature = "rustls")]
 mod client_stream;
@@ -68,6 +70,8 @@ use std::path::PathBuf;
 pub use absent::{Accepted, Acceptor, ClientStream, Connector, TlsSocket, TrustWatch, explain};
 #[cfg(feature = "rustls")]
 pub use acceptor::{Accepted, Acceptor};
+#[cfg(feature = "rustls")]
+pub use binding::channel_binding;
 #[cfg(feature = "rustls")]
 pub use client_stream::ClientStream;
 #[cfg(feature = "rustls")]

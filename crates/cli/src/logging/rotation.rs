@@ -11,7 +11,7 @@ use std::time::{Duration, SystemTime};
 use kontiki_world::data_dir::directory_of;
 use serde::Deserialize;
 
-use super::timestamp::timestamp;
+use super::timestamp;
 
 const MEGABYTE: u64 = 1 << 20;
 /// Default size of a file, as in etcd.

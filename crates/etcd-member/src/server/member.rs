@@ -5,6 +5,7 @@ use std::sync::Arc;
 use kontiki_backups::Host;
 use kontiki_cli::url::Url;
 use kontiki_etcd_recovery::service::BackupService;
+use kontiki_rpc_server::observe::{AuditLog, AuditSettings};
 use kontiki_server::{Feature, IdentityOptions, Limits, Listener, ServerOptions, TenantOptions, Traces};
 use kontiki_store::{
     AuthOptions, InitialMember, MembershipOptions, Options, PeerListener, StartError, StartOptions, StopReason, Store,
@@ -13,10 +14,10 @@ use kontiki_store::{
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 
-use crate::audit_log::AuditFile;
 use crate::config::ServerConfig;
 use crate::config::compaction::AutoCompaction;
 use crate::flags::{ConfigError, value_error};
+use crate::local_token::LocalTokenFile;
 use crate::server::ports::Ports;
 use crate::traces::Collected;
 
@@ -38,7 +39,8 @@ pub struct Member {
     close_door: oneshot::Sender<()>,
     door_failed: watch::Receiver<Option<String>>,
     traces: Option<Arc<Collected>>,
-    audit: Option<Arc<AuditFile>>,
+    audit: Option<Arc<AuditLog>>,
+    local_token: LocalTokenFile,
     backups: Option<BackupService>,
 }
 
@@ -46,7 +48,11 @@ impl Member {
     /// Opens the data and starts the server. A leader may not be known yet.
     pub async fn start(config: &ServerConfig, ports: Ports) -> Result<Member, MemberError> {
         let traces = config.traces.as_ref().map(Collected::start).transpose()?.map(Arc::new);
-        let audit = config.audit.as_ref().map(|settings| AuditFile::start(settings, &config.name)).transpose()?;
+        let start_audit = |settings: &AuditSettings| {
+            let cannot_open = |error| value_error("audit-log-file", format!("cannot open {}: {error}", settings.path));
+            AuditLog::start(settings, &config.name).map_err(cannot_open)
+        };
+        let audit = config.audit.as_ref().map(start_audit).transpose()?;
         let Ports { client, http, metrics, peer, mut peer_failure, connector } = ports;
         // The flags of a new member say whether it has peers, so it is refused before it contacts them.
         if let Some(error) = peer_failure.take_if(|_| !config.has_data() && config.initial_cluster.len() > 1) {
@@ -87,7 +93,9 @@ impl Member {
             ..Limits::default()
         };
         let options = ServerOptions { traces: traced, limits, ..server_options(config, client, http, metrics) };
+        let (local_token, token) = LocalTokenFile::create(&config.data_dir);
         let identity = IdentityOptions {
+            local_token: token,
             administrators: config.identity.administrators.clone(),
             requires_tenant: config.identity.requires_tenant,
             peer_names: config.peer_tls.allowed_cn.iter().cloned().collect(),
@@ -97,7 +105,7 @@ impl Member {
             connections_max: connections.per_tenant,
             request_memory_bytes: config.tenants.request_memory_bytes,
             identity,
-            audit: audit.as_ref().map(AuditFile::for_server),
+            audit: audit.clone(),
         };
         let serving = kontiki_server::serve_with_tenants(store.clone(), options, tenants, async {
             let _ = closing.await; // a member that is dropped also stops its server
@@ -107,7 +115,7 @@ impl Member {
                 report.send_replace(Some(format!("cannot serve client requests: {error}")));
             }
         });
-        Ok(Member { store, door, close_door, door_failed, traces, audit, backups })
+        Ok(Member { store, door, close_door, door_failed, traces, audit, local_token, backups })
     }
 
     /// Waits until this member has caught up with its cluster. From then on, it serves clients.
@@ -140,6 +148,7 @@ impl Member {
     pub async fn stop(self) {
         let _ = self.close_door.send(()); // a server that has failed is closed already
         let _ = self.door.await;
+        drop(self.local_token);
         if let Some(backups) = self.backups {
             backups.stop().await;
         }

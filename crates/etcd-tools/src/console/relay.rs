@@ -22,7 +22,7 @@ use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
 use kontiki_cli::Failure;
 use kontiki_cli::doctor::words::printable;
-use kontiki_etcd_client::http::{Body, IDENTITY_HEADER, empty, open, whole};
+use kontiki_etcd_client::http::{Body, IDENTITY_HEADER, Opened, empty, open, whole};
 use kontiki_etcd_client::{Address, Context};
 use kontiki_tls::ConnectorFiles;
 use serde_json::Value;
@@ -40,6 +40,12 @@ type AnyError = Box<dyn Error + Send + Sync>;
 struct Target {
     address: Address,
     has_tls: bool,
+}
+
+/// A connection for one request.
+struct Link {
+    sender: SendRequest<Body>,
+    identity: String,
 }
 
 pub struct Relay {
@@ -143,7 +149,7 @@ impl Relay {
 
     /// A request is sent once. Only the connection is tried at several endpoints.
     async fn send(&self, member: Option<&Target>, mut request: Request<Body>) -> Result<Response<Incoming>, AnyError> {
-        let (target, mut sender) = match member {
+        let (target, Link { mut sender, identity }) = match member {
             Some(member) => (member, self.connect(member).await?),
             None => self.connect_to_any().await?,
         };
@@ -153,19 +159,19 @@ impl Relay {
             *origin = target.address.uri(target.has_tls).parse()?;
         }
         request.headers_mut().insert(header::HOST, host.parse()?);
-        request.headers_mut().insert(IDENTITY_HEADER, HeaderValue::from_static("certificate"));
+        request.headers_mut().insert(IDENTITY_HEADER, identity.parse()?);
         Ok(sender.send_request(request).await?)
     }
 
-    async fn connect_to_any(&self) -> Result<(&Target, SendRequest<Body>), AnyError> {
+    async fn connect_to_any(&self) -> Result<(&Target, Link), AnyError> {
         let first = self.current.load(Relaxed);
         let mut problems = Vec::new();
         for position in (first..self.endpoints.len()).chain(0..first) {
             let target = &self.endpoints[position];
             match self.connect(target).await {
-                Ok(sender) => {
+                Ok(link) => {
                     self.current.store(position, Relaxed);
-                    return Ok((target, sender));
+                    return Ok((target, link));
                 }
                 Err(error) => problems.push(format!("{}: {error}", target.address.shown(target.has_tls))),
             }
@@ -173,12 +179,13 @@ impl Relay {
         Err(problems.join("; ").into())
     }
 
-    async fn connect(&self, target: &Target) -> Result<SendRequest<Body>, AnyError> {
+    async fn connect(&self, target: &Target) -> Result<Link, AnyError> {
         let opening = open(&target.address, target.has_tls.then_some(&self.tls), self.timeout);
-        let wire = tokio::time::timeout(self.timeout, opening).await.map_err(|_| "timed out")??;
+        let Opened { wire, identity } =
+            tokio::time::timeout(self.timeout, opening).await.map_err(|_| "timed out")??;
         let (sender, connection) = handshake(TokioIo::new(wire)).await?;
         tokio::spawn(connection); // its errors also reach the request, and it ends with the response
-        Ok(sender)
+        Ok(Link { sender, identity })
     }
 }
 

@@ -42,6 +42,9 @@ pub struct Options {
     /// Check only this machine, without contacting the cluster
     #[arg(long)]
     pub machine_only: bool,
+    // A profile supplies this.
+    #[arg(long, hide = true)]
+    pub store: Option<String>,
     /// Comma-separated IDs of findings to omit from the report
     #[arg(long, value_name = "ID", value_delimiter = ',', hide_possible_values = true,
         value_parser = PossibleValuesParser::new(KINDS.iter().map(|(id, _)| *id)))]

@@ -85,7 +85,7 @@ async fn examine(args: DoctorArgs, specialist: Specialist) -> Result<bool, Strin
             None => Ok(found.findings.is_empty()),
         }
     };
-    if (specialist.recognises)(&referral) {
+    if options.store.as_deref() == Some("sharded") || (specialist.recognises)(&referral) {
         return refer(referral).await;
     }
     let config = look::config::read(&options)?;

@@ -51,11 +51,50 @@ fn the_audit_log_and_top_name_the_client_behind_a_deletion_and_a_load() {
     cluster.shell.refused("grep -e secret- -e unlisted audit-m?");
 
     let _load = cluster.shell.start(&format!("while true; do {}; done", cluster.as_application("get hot/key/1")));
-    let top = Section::under("etcd/audit.md", "Find the busiest clients").commands();
+    let top = Section::under("audit.md", "Find the busiest clients").commands();
     cluster.shell.until(&top, |_, said| said.contains("kontiki-tenant:shop") && said.contains(" hot/key/ "));
     assert!(cluster.shell.refused(&format!("{top} --user alice:secret-password")).contains("permission denied"));
     let as_tenant = cluster.shell.refused(&format!("{top} --profile kontiki-cluster/clients/shop/profile.yaml"));
     assert!(as_tenant.contains("administrator's certificate"), "{as_tenant}");
+}
+
+#[test]
+fn the_audit_log_and_top_name_the_client_in_the_sharded_store() {
+    let cluster = Secured::start(Kind::Sharded, "audit-log-file: audit-NAME\naudit-log-prefixes: greeting,orders/\n");
+    cluster.connect_application();
+    cluster.shell.until("kontiki backup now", |is_saved, _| is_saved);
+    cluster.run(&cluster.as_application("put unlisted secret-value"));
+    cluster.run(&cluster.as_application("put orders/1 secret-value"));
+    cluster.run(&cluster.as_application("del orders/1"));
+    let as_shop = "kontiki ranges --profile kontiki-cluster/clients/shop/profile.yaml";
+    cluster.run(&format!("{as_shop} put orders/raw secret-value --keyspace shop"));
+    cluster.shell.refused(&format!("{as_shop} put greeting secret-value"));
+
+    let found = cluster.shell.until(r#"grep -h '"op":"delete"' audit-m?"#, |is_found, _| is_found);
+    let deletion: Value = serde_json::from_str(found.lines().last().unwrap()).unwrap();
+    assert_eq!(deletion["keys"], json!([{ "op": "delete", "keyspace": "shop", "key": "orders/1" }]));
+    assert_eq!([&deletion["method"], &deletion["certificate"], &deletion["result"]], ["KvPrewrite", "shop", "OK"]);
+    assert!(deletion["address"].as_str().unwrap().starts_with("127.0.0.1:"), "{deletion}");
+    let start = deletion["arguments"]["start"].as_str().unwrap();
+    let restore = format!("kontiki backup restore --keyspace shop --into before --time {start}");
+    cluster.shell.until(&restore, |is_restored, _| is_restored);
+    assert_eq!(cluster.run("kontiki ranges get orders/1 --txn --keyspace before"), "secret-value\n");
+    let raw = json!([{ "op": "put", "keyspace": "shop", "key": "orders/raw" }]);
+    assert_eq!(record(&cluster, "RawPut", "OK")["keys"], raw);
+    assert_eq!(record(&cluster, "RawPut", "PermissionDenied")["keys"], json!([{ "op": "put", "key": "greeting" }]));
+    assert_eq!(record(&cluster, "CreateKeyspace", "OK")["arguments"], json!({ "name": "shop" }));
+    cluster.run("grep PutSetting audit-m? | grep shop");
+    cluster.shell.refused("grep -e secret- -e unlisted audit-m?");
+
+    let _load =
+        cluster.shell.start(&format!("while true; do {} || true; done", cluster.as_application("get hot/key/1")));
+    let top = Section::under("audit.md", "Find the busiest clients").commands();
+    let said = cluster
+        .shell
+        .until(&top, |_, said| said.lines().any(|row| row.contains(" shop ") && row.contains(" hot/key/ ")));
+    assert!(said.contains("on 3 stores") && said.contains("KEYSPACE"), "{said}");
+    let as_application = cluster.shell.refused(&format!("{top} --profile kontiki-cluster/clients/shop/profile.yaml"));
+    assert!(as_application.contains("may not administer"), "{as_application}");
 }
 
 #[tokio::test]
@@ -111,6 +150,8 @@ fn the_console_acts_with_the_administrators_certificate_only_under_its_secret_ur
             if response.starts_with("HTTP/1.1 200") && response.contains(expected) { Ok(()) } else { Err(response) }
         };
         eventually(works);
+        let runbook = relay.request("GET", "/SECRET/ui/docs/sharded/runbooks/quorum-lost.html", "");
+        assert!(runbook.starts_with("HTTP/1.1 200") && runbook.contains("<h2 id=\"symptoms\">"), "{runbook}");
         for guess in ["", "/", "/SECRETx", "/at"] {
             assert!(relay.request(verb, &format!("{guess}{path}"), "").starts_with("HTTP/1.1 404"), "{guess}");
         }

@@ -80,14 +80,14 @@ function url(address, path) {
 }
 
 /**
- * The browser's certificate identifies the user only at the member that this page comes from. No other origin accepts that header.
+ * Without the header, a member refuses a browser that has a client certificate. Only this page's own origin accepts it.
  *
  * @param {string} address
  * @param {string} path
  * @param {RequestInit} init
  */
 function send(address, path, init) {
-  const headers = { ...init.headers, ...(address ? {} : { "kontiki-identity": "certificate" }) };
+  const headers = { ...init.headers, ...(address ? {} : { "kontiki-identity": "token" }) };
   return fetch(url(address, path), { cache: "no-store", credentials: "same-origin", ...init, headers });
 }
 

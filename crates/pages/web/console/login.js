@@ -18,7 +18,8 @@ export function createLogin({ cluster, report }, ondone) {
     el("p", { class: "muted" }, "Authentication is enabled. You will see only the data that your roles permit."),
     el("label", { for: "user" }, "User"), name,
     el("label", { for: "password" }, "Password"), password,
-    problem, button);
+    problem, button,
+    el("p", { class: "muted" }, "To log in with a client certificate instead, run ", el("code", {}, "kontiki console"), "."));
 
   /** @param {Event} event */
   async function submit(event) {

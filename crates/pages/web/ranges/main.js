@@ -7,6 +7,7 @@ import { createBackups } from "./backups.js";
 import { createDemo, keyOfDemo } from "./demo.js";
 import { createDuties } from "./duties.js";
 import { clock } from "./format.js";
+import { createLoad } from "./load.js";
 import { createLocks } from "./locks.js";
 import { createMap } from "./map.js";
 import { redraw } from "./parts.js";
@@ -48,7 +49,7 @@ const balance = el("button", { type: "button", class: "button", hidden: true, on
 const verdict = createVerdict();
 const key = keyOfDemo();
 const demo = key ? createDemo(key) : null;
-const [stores, ...others] = [createStores(page, demo), createMap(page), createPlots(), createTable(page), createBackups(), createDuties(), createLocks()];
+const [stores, ...others] = [createStores(page, demo), createMap(page), createPlots(), createTable(page), createBackups(), createDuties(), createLoad(), createLocks()];
 const overview = el("div", { class: "overview", "data-empty": true },
   el("div", { class: "row" }, summary, balance), stores.element, level, findings, ...others.map((part) => part.element));
 

@@ -104,6 +104,20 @@ export async function getState({ search, store, page, sort }) {
 /** @returns {Promise<{ locks: Lock[], more: boolean, silent_stores: number[] }>} */
 export const getLocks = () => ask("./locks");
 
+/**
+ * Only `kontiki console` can pass the request on to other stores. It announces itself in the settings.
+ *
+ * @param {Store[]} stores
+ * @param {number} seconds
+ * @returns {Promise<{ answers: PromiseSettledResult<import("./busiest.js").Sample>[], isRelayed: boolean }>}
+ */
+export async function getBusiest(stores, seconds) {
+  const isRelayed = await ask("./settings").then((settings) => settings.relay === true, () => false);
+  const at = (/** @type {Store} */ store) => `../at/${btoa(store.client_url).replaceAll("+", "-").replaceAll("/", "_").replaceAll("=", "")}`;
+  const places = isRelayed ? stores.filter((store) => store.up).map(at) : [".."];
+  return { answers: await Promise.allSettled(places.map((place) => ask(`${place}/debug/top?seconds=${seconds}`))), isRelayed };
+}
+
 /** Samples with their ages in seconds. @returns {Promise<[number, { requests: number, bytes: number }][]>} */
 export const getHistory = () => ask("./history");
 

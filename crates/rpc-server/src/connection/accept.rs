@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_tls::{Acceptor, HandshakeError, PlainSocket, TrustWatch};
+use kontiki_tls::{Acceptor, HandshakeError, PlainSocket, TrustWatch, channel_binding};
 use tokio::io::AsyncWriteExt;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
@@ -145,6 +145,7 @@ async fn serve(entered: Entered, port: &Port) {
 async fn enter(raw: PlainSocket, client: Option<SocketAddr>, port: &Port) -> Option<Entered> {
     let limits = &port.settings.limits;
     let deadline = Instant::now() + limits.first_words;
+    let is_local = is_local(&raw, client);
     let first = match port.tls {
         Some(_) => first_byte(&raw, limits.tls_handshake.min(limits.first_words)).await,
         None => None,
@@ -162,6 +163,8 @@ async fn enter(raw: PlainSocket, client: Option<SocketAddr>, port: &Port) -> Opt
     };
     let arrival = Arrival {
         address: client,
+        is_local,
+        channel_binding: certificate.channel_binding,
         secure: socket.is_tls() || socket.is_path(),
         common_name: certificate.user,
         certificate_name: certificate.name,
@@ -176,6 +179,13 @@ async fn enter(raw: PlainSocket, client: Option<SocketAddr>, port: &Port) -> Opt
         return None;
     };
     Some(Entered { http2: http2.ok()?, socket: Box::new(socket), arrival })
+}
+
+fn is_local(raw: &PlainSocket, client: Option<SocketAddr>) -> bool {
+    let PlainSocket::Tcp(stream) = raw else { return true };
+    client.is_some_and(|client| {
+        client.ip().to_canonical().is_loopback() || stream.local_addr().is_ok_and(|own| own.ip() == client.ip())
+    })
 }
 
 /// Tells a client that this port needs TLS. It fails only if the client has gone.
@@ -194,6 +204,7 @@ struct ClientCertificate {
     user: Option<Arc<str>>,
     name: Option<Arc<str>>,
     not_before: Option<i64>,
+    channel_binding: Option<String>,
     trust: TrustWatch,
 }
 
@@ -212,6 +223,10 @@ async fn handshake(
                 user: accepted.common_name.as_deref().map(Arc::from),
                 name: accepted.certificate_name().map(Arc::from),
                 not_before: accepted.certificate_not_before(),
+                channel_binding: accepted
+                    .common_name
+                    .as_ref()
+                    .and_then(|_| channel_binding(accepted.stream.get_ref().1)),
                 trust: acceptor.watch(&accepted.stream),
             };
             Some((Socket::from(accepted.stream), certificate))

@@ -3,13 +3,17 @@
 use std::sync::Arc;
 
 use http::{Extensions, HeaderMap, Request};
+use kontiki_rpc_server::Arrival;
 use kontiki_store::{Caller, TokenText};
 
-use crate::arrival::CommonName;
+use crate::arrival::{CommonName, FirstHand};
 use crate::grpc;
 
-/// With the value `certificate`, an HTTP client asks to be identified as over gRPC. Browsers present their certificate for any
-/// site's requests, but send this header only for the member's own pages, because no CORS response allows it.
+/// With this header, an HTTP client asks to be identified as over gRPC. Browsers present their certificate for any site's requests,
+/// but send this header only for the member's own pages, because no CORS response allows it.
+///
+/// A proxy would pass the header on together with its own certificate. So the certificate names the user only if the value is the
+/// connection's channel binding, which no client behind a proxy can know. With any other value, only the token counts.
 const IDENTITY_HEADER: &str = "kontiki-identity";
 
 /// The caller of a gRPC call.
@@ -26,11 +30,16 @@ pub(super) fn gateway_caller(token: Option<TokenText>) -> Caller {
 /// The caller of an HTTP request, who may have asked to be identified by its certificate.
 pub(crate) fn web_caller(headers: &HeaderMap, extensions: &Extensions) -> Caller {
     let token = grpc::token(headers);
-    if headers.get(IDENTITY_HEADER).is_none_or(|value| value != "certificate") {
+    if !headers.contains_key(IDENTITY_HEADER) {
         return gateway_caller(token);
     }
-    let common_name = extensions.get::<CommonName>().map(|name| Arc::clone(&name.0));
-    Caller { token, common_name, via_gateway: false }
+    let common_name = extensions.get::<FirstHand>().and(extensions.get::<CommonName>());
+    Caller { token, common_name: common_name.map(|name| Arc::clone(&name.0)), via_gateway: false }
+}
+
+/// Whether an HTTP request proves that its sender is the other end of the TLS connection.
+pub(crate) fn is_first_hand(arrival: &Arrival, headers: &HeaderMap) -> bool {
+    arrival.channel_binding.as_ref().zip(headers.get(IDENTITY_HEADER)).is_some_and(|(binding, value)| value == binding)
 }
 
 /// True if the connection's certificate has a common name. The gateway must not use it as a user's name.

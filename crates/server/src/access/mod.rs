@@ -50,7 +50,7 @@ use crate::methods::Method;
 use crate::shared::Server;
 
 pub(crate) use asks::{NeedsPermission, NoRequest};
-pub(crate) use callers::{caller, is_certified, web_caller};
+pub(crate) use callers::{caller, is_certified, is_first_hand, web_caller};
 use rules::{Rule, rule};
 pub(crate) use standing::Permit;
 

@@ -1,42 +1,34 @@
-//! Finds out who does what, for the [`audit`] log and for the ranking of the [`busiest`] clients.
+//! Finds out who does what, for the [`audit`] log and for the ranking of the busiest clients.
 //!
 //! While either is in use, each call carries an [`Observation`] in its copy of the shared state. The call fills it in as it
 //! learns its request, its user and its result. It is reported when it is dropped, so a write is recorded even if its client
 //! has gone away. At all other times, a call pays one load of a flag.
 
 mod audit;
-pub(crate) mod busiest;
 mod subject;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use http::Extensions;
+use http::{Extensions, Request};
 use kontiki_api::rpc::ResponseHeader;
 use kontiki_rpc_server::Arrival;
+use kontiki_rpc_server::observe::{Observers, Origin};
 use kontiki_store::tenants::Record;
 use kontiki_sync::Mutex;
 use tonic::Code;
 
 use crate::methods::{METHODS, Method};
-use crate::ranking::Sampler;
 
-pub use audit::{Audit, AuditLog};
 pub(crate) use subject::{Describe, Effects, Subject};
 
-/// All that is interested in calls. The tenants of a member share it.
-#[derive(Debug, Default)]
-pub(crate) struct Observers {
-    pub(crate) audit: Option<Audit>,
-    pub(crate) busiest: Sampler<busiest::Busiest>,
-}
-
-impl Observers {
-    /// Marks a new request for observation, if anything is interested.
-    pub(crate) fn notice(&self, arrival: &Arrival, request: &mut Extensions) {
-        if self.audit.is_some() || self.busiest.is_active() {
-            request.insert(Client { address: arrival.address, certificate: arrival.certificate_name.clone() });
-        }
+/// Marks a new request for observation, if anything is interested.
+pub(crate) fn notice<B>(observers: &Observers, arrival: &Arrival, request: &mut Request<B>) {
+    // Most reads end here, so the audit log costs them nothing.
+    let is_audited = observers.audit.is_some() && request.uri().path() != METHODS[Method::Range as usize].path;
+    if is_audited || observers.busiest.is_active() {
+        let client = Client { address: arrival.address, certificate: arrival.certificate_name.clone() };
+        request.extensions_mut().insert(client);
     }
 }
 
@@ -159,17 +151,23 @@ impl Observation {
         self.progress.lock().code.get_or_insert(code);
     }
 
-    fn tenant_name(&self) -> Option<&str> {
-        self.tenant.as_ref().map(|record| record.name.as_str())
+    fn origin<'a>(&'a self, progress: &'a Progress) -> Origin<'a> {
+        Origin {
+            tenant: self.tenant.as_ref().map(|record| record.name.as_str()),
+            user: progress.user.as_ref(),
+            certificate: self.client.certificate.as_ref(),
+            address: self.client.address,
+        }
     }
 }
 
 impl Drop for Observation {
     fn drop(&mut self) {
         let progress = std::mem::take(&mut *self.progress.lock());
-        self.observers.busiest.count(|busiest| busiest.count(self, &progress));
-        if let Some(audit) = self.observers.audit.as_ref().filter(|_| audit::covers(&self.operation)) {
-            audit.record(self, &progress);
+        let key = progress.subject.first_key().map(|key| &key[..]);
+        self.observers.busiest.count(|busiest| busiest.count(self.origin(&progress), key, progress.bytes));
+        if let Some(log) = self.observers.audit.as_ref().filter(|_| audit::covers(&self.operation)) {
+            audit::record(log, self, &progress);
         }
     }
 }

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use kontiki_api::election::{CampaignRequest, LeaderRequest, ProclaimRequest, ResignRequest};
 use kontiki_api::lock::{LockRequest, UnlockRequest};
 use kontiki_api::rpc::{self, RequestOp, request_op::Request, response_op::Response};
+use kontiki_rpc_server::observe::{Change, Kind};
 
 #[derive(Debug, Default)]
 pub(crate) enum Subject {
@@ -20,27 +21,6 @@ pub(crate) enum Subject {
     Arguments(Vec<(&'static str, String)>),
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
-    Put {
-        lease: i64,
-    },
-    Delete {
-        range_end: Bytes,
-        deleted: Option<i64>,
-    },
-    /// A lock or an election writes a key below its name.
-    Enqueue {
-        lease: i64,
-    },
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Change {
-    pub(super) key: Bytes,
-    pub(super) kind: Kind,
-}
-
 #[derive(Debug)]
 pub(crate) struct Branches {
     success: Vec<Step>,
@@ -54,27 +34,25 @@ enum Step {
     Txn(Branches),
 }
 
-impl Change {
-    fn put(put: &rpc::PutRequest) -> Change {
-        Change { key: put.key.clone(), kind: Kind::Put { lease: put.lease } }
-    }
+fn change_by_put(put: &rpc::PutRequest) -> Change {
+    Change { keyspace: None, key: put.key.clone(), kind: Kind::Put { lease: put.lease } }
+}
 
-    fn delete(key: &Bytes, range_end: &Bytes) -> Change {
-        Change { key: key.clone(), kind: Kind::Delete { range_end: range_end.clone(), deleted: None } }
-    }
+fn change_by_delete(key: &Bytes, range_end: &Bytes) -> Change {
+    Change { keyspace: None, key: key.clone(), kind: Kind::Delete { range_end: range_end.clone(), deleted: None } }
+}
 
-    fn set_deleted(&mut self, response: &rpc::DeleteRangeResponse) {
-        if let Kind::Delete { deleted, .. } = &mut self.kind {
-            *deleted = Some(response.deleted);
-        }
+fn set_deleted(change: &mut Change, response: &rpc::DeleteRangeResponse) {
+    if let Kind::Delete { deleted, .. } = &mut change.kind {
+        *deleted = Some(response.deleted);
     }
 }
 
 impl Branches {
     fn of(txn: &rpc::TxnRequest) -> Branches {
         let step = |operation: &RequestOp| match &operation.request {
-            Some(Request::RequestPut(put)) => Step::Change(Change::put(put)),
-            Some(Request::RequestDeleteRange(delete)) => Step::Change(Change::delete(&delete.key, &delete.range_end)),
+            Some(Request::RequestPut(put)) => Step::Change(change_by_put(put)),
+            Some(Request::RequestDeleteRange(delete)) => Step::Change(change_by_delete(&delete.key, &delete.range_end)),
             Some(Request::RequestTxn(inner)) => Step::Txn(Branches::of(inner)),
             Some(Request::RequestRange(_)) | None => Step::Read,
         };
@@ -94,7 +72,7 @@ impl Branches {
                     (Step::Change(change), result) => {
                         let mut change = change.clone();
                         if let Some(Response::ResponseDeleteRange(result)) = result {
-                            change.set_deleted(result);
+                            set_deleted(&mut change, result);
                         }
                         changes.push(change);
                     }
@@ -127,7 +105,7 @@ impl Effects for rpc::LeaseLeasesResponse {}
 impl Effects for rpc::DeleteRangeResponse {
     fn narrow(&self, subject: &mut Subject) {
         if let Subject::Changes(changes) = subject {
-            changes.iter_mut().for_each(|change| change.set_deleted(self));
+            changes.iter_mut().for_each(|change| set_deleted(change, self));
         }
     }
 }
@@ -158,11 +136,11 @@ macro_rules! describe {
 }
 
 fn change(key: &Bytes, kind: Kind) -> Subject {
-    Subject::Changes(vec![Change { key: key.clone(), kind }])
+    Subject::Changes(vec![Change { keyspace: None, key: key.clone(), kind }])
 }
 
 fn deletion(key: &Bytes, range_end: &Bytes) -> Subject {
-    Subject::Changes(vec![Change::delete(key, range_end)])
+    Subject::Changes(vec![change_by_delete(key, range_end)])
 }
 
 fn arguments<const N: usize>(pairs: [(&'static str, &str); N]) -> Subject {
@@ -208,7 +186,7 @@ fn grant(request: &rpc::AuthRoleGrantPermissionRequest) -> Subject {
 
 describe! {
     rpc::RangeRequest: |it| Subject::Read(Some(it.key.clone()));
-    rpc::PutRequest: |it| Subject::Changes(vec![Change::put(it)]);
+    rpc::PutRequest: |it| Subject::Changes(vec![change_by_put(it)]);
     rpc::DeleteRangeRequest: |it| deletion(&it.key, &it.range_end);
     rpc::TxnRequest: |it| Subject::Branches { first_key: first_key(it), txn: Branches::of(it) };
     rpc::CompactionRequest: |it| arguments([("revision", &it.revision.to_string())]);

@@ -19,18 +19,20 @@ use kontiki_api::rpc::ResponseHeader;
 use kontiki_etcd_health::facts::Facts;
 use kontiki_health::notice::Notice;
 use kontiki_kv::{Failure, Proposer};
+use kontiki_rpc_server::observe::Observers;
 use kontiki_store::{Caller, Leadership, Store};
 use tokio::sync::watch;
 use tonic::{Code, Status};
 
 use self::hashes::Hashes;
 use self::turns::Turns;
+use crate::arrival::LocalToken;
 use crate::errors;
 use crate::grpc::Metadata;
 use crate::memory::Budgets;
 use crate::methods::{METHODS, Method, MethodInfo};
 use crate::metrics::Metrics;
-use crate::observe::{Observation, Observers, Operation};
+use crate::observe::{Observation, Operation};
 use crate::options::{Console, Feature, Versions};
 use crate::origins::Origins;
 use crate::share::Mode;
@@ -48,6 +50,21 @@ pub(crate) struct Server {
     /// The record of this call, if it is observed.
     observation: Option<Arc<Observation>>,
     pub(crate) status_form: StatusForm,
+    /// Behind one pointer, so that a copy for a caller is cheap.
+    common: Arc<Common>,
+}
+
+impl std::ops::Deref for Server {
+    type Target = Common;
+
+    fn deref(&self) -> &Common {
+        &self.common
+    }
+}
+
+/// The part of the shared state that does not depend on the caller.
+#[derive(Clone)]
+pub(crate) struct Common {
     pub(crate) settings: Arc<Settings>,
     pub(crate) metrics: Arc<Metrics>,
     /// Number of open WebSockets.
@@ -125,6 +142,7 @@ pub(crate) struct Settings {
     pub(crate) budgets: Budgets,
     /// The common names of the administrators. If there are any, the member runs in strict identity mode.
     pub(crate) administrators: BTreeSet<String>,
+    pub(crate) local_token: Option<LocalToken>,
     /// The common names that the peer port is limited to.
     pub(crate) peer_names: BTreeSet<String>,
     /// Reject requests for the data of the default tenant.
@@ -177,11 +195,7 @@ impl Server {
         let (settings, metrics) = (Arc::new(settings), Arc::new(metrics));
         let (websockets, turns, hashes) = (Arc::default(), Arc::default(), Arc::default());
         let (store, caller) = (store.acting_for(Proposer::Anonymous), Caller::default());
-        Server {
-            store,
-            caller,
-            observation: None,
-            status_form: StatusForm::Etcd,
+        let common = Common {
             settings,
             metrics,
             websockets,
@@ -203,7 +217,8 @@ impl Server {
             caught_up,
             cluster_id,
             member_id,
-        }
+        };
+        Server { store, caller, observation: None, status_form: StatusForm::Etcd, common: Arc::new(common) }
     }
 
     /// A copy for one caller.

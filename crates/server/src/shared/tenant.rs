@@ -83,7 +83,7 @@ impl Server {
         own.share.set_limits(limits);
         own.share.spend_processor(Lane::Ordinary, tenant.take_apply_time());
         let store = tenant.store().acting_for(Proposer::Anonymous);
-        Arc::new(Server {
+        let common = super::Common {
             metrics: Arc::clone(&own.metrics),
             turns: Arc::clone(&own.turns),
             hashes: Arc::clone(&own.hashes),
@@ -102,9 +102,9 @@ impl Server {
                 host,
                 cluster: self.store.clone(),
             })),
-            store,
-            ..self.clone()
-        })
+            ..super::Common::clone(self)
+        };
+        Arc::new(Server { store, common: Arc::new(common), ..self.clone() })
     }
 
     /// The store that knows the members.

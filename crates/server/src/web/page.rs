@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode, header};
 use kontiki_pages::console::FILES;
-use kontiki_pages::{File, find};
+use kontiki_pages::{File, find, manual};
 use kontiki_rpc_server::gzip;
 use sha2::{Digest, Sha256};
 
@@ -32,31 +32,31 @@ static SCRIPTS: LazyLock<String> = LazyLock::new(|| {
 /// `client_urls`.
 #[must_use]
 pub fn file(path: &str, headers: &HeaderMap, client_urls: &[String]) -> Response<Bytes> {
-    let Some(ready) = find(FILES, path).and_then(|found| READY.iter().find(|ready| ready.file.path == found.path))
-    else {
+    let Some(file) = find(FILES, path).or_else(|| find(manual::FILES, path)) else {
         let mut response = Response::new(Bytes::from_static(b"404 page not found\n"));
         *response.status_mut() = StatusCode::NOT_FOUND;
         response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
         return response;
     };
     let policy = kontiki_rpc_server::page_policy(client_urls);
-    let tag = tag(ready.file, &policy);
+    let tag = tag(file, &policy);
     let is_known = headers.get_all(header::IF_NONE_MATCH).iter().any(|known| {
         let tags = known.to_str().unwrap_or_default().split(',');
         tags.map(|known| known.trim().trim_start_matches("W/")).any(|known| known == tag)
     });
-    let packs = gzip::is_accepted(headers);
-    let body = match (is_known, packs) {
+    // The manual is read too seldom to keep it compressed.
+    let ready = READY.iter().find(|ready| ready.file.path == file.path && gzip::is_accepted(headers));
+    let body = match (is_known, ready) {
         (true, _) => Bytes::new(),
-        (false, true) => ready.packed.clone(),
-        (false, false) => Bytes::from_static(ready.file.bytes),
+        (false, Some(ready)) => ready.packed.clone(),
+        (false, None) => Bytes::from_static(file.bytes),
     };
     let mut response = Response::new(body);
     let mut set = |name: HeaderName, value: &str| {
         let value = HeaderValue::from_str(value).expect("all values are plain text");
         response.headers_mut().insert(name, value);
     };
-    set(header::CONTENT_TYPE, ready.file.content_type());
+    set(header::CONTENT_TYPE, file.content_type());
     set(header::ETAG, &tag);
     set(header::CACHE_CONTROL, "no-cache"); // the browser keeps it, and asks each time if it is still the same
     set(header::VARY, "accept-encoding");
@@ -65,12 +65,12 @@ pub fn file(path: &str, headers: &HeaderMap, client_urls: &[String]) -> Response
     set(header::X_FRAME_OPTIONS, "DENY");
     set(header::REFERRER_POLICY, "no-referrer");
     set(HeaderName::from_static("cross-origin-opener-policy"), "same-origin");
-    if ready.file.path == "index.html" {
+    if file.path == "index.html" {
         set(header::LINK, &SCRIPTS);
     }
     if is_known {
         *response.status_mut() = StatusCode::NOT_MODIFIED;
-    } else if packs {
+    } else if ready.is_some() {
         set(header::CONTENT_ENCODING, "gzip");
     }
     response

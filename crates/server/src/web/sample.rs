@@ -9,12 +9,12 @@ use http::request::Parts;
 use http::{Method, Response, StatusCode, header};
 use kontiki_api::rpc::RangeRequest;
 use kontiki_rpc_server::Body;
+use kontiki_rpc_server::observe::Ranking;
 use serde_json::{Value, json};
 use tonic::Status;
 
 use super::gateway_error;
 use super::responses::{json as json_response, text};
-use crate::ranking::Ranking;
 use crate::shared::Server;
 use crate::traffic::Keys;
 use crate::{access, methods};
@@ -45,6 +45,7 @@ async fn sample(server: &Arc<Server>, head: &Parts) -> Result<Value, Status> {
     let pass = access::admit(&caller, methods::Method::Range, &all_keys).await?;
     let sample = server
         .traffic
+        .0
         .begin(Default::default())
         .ok_or_else(|| Status::resource_exhausted("too many traffic samples are in progress; try again later"))?;
     let began = Instant::now();

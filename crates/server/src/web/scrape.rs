@@ -78,7 +78,7 @@ fn render(server: &Server, state: Option<State>, listed: Listed, packs: bool) ->
         state,
         is_tenant: server.tenant.is_some(),
         listed,
-        dropped_audit_records: server.settings.observers.audit.as_ref().map_or(0, |audit| audit.log.dropped()),
+        dropped_audit_records: server.settings.observers.audit.as_ref().map_or(0, |audit| audit.dropped()),
     });
     text.push_str(&shared.finish());
     if packs { gzip::pack(text.as_bytes(), Vec::new()).into() } else { text.into() }

@@ -228,6 +228,7 @@ async fn a_certificate_identifies_an_http_client_only_with_a_header_that_other_s
         let socket = TcpStream::connect(secure.clients).await.unwrap();
         let name = "127.0.0.1".to_owned().try_into().unwrap();
         let mut stream = TlsConnector::from(Arc::new(config)).connect(name, socket).await.unwrap();
+        let headers = headers.replace("BINDING", &kontiki_tls::channel_binding(stream.get_ref().1).unwrap());
         let request = format!("{line} HTTP/1.1\r\nhost: a\r\nconnection: close\r\ncontent-length: 0\r\n{headers}\r\n");
         stream.write_all(request.as_bytes()).await.unwrap();
         let mut response = Vec::new();
@@ -236,7 +237,12 @@ async fn a_certificate_identifies_an_http_client_only_with_a_header_that_other_s
     };
     for line in ["POST /v3/auth/user/list", "GET /debug/top?seconds=1", "GET /debug/members"] {
         assert!(send(line, "").await.starts_with("http/1.1 400"), "{line}");
-        assert!(send(line, "kontiki-identity: certificate\r\n").await.starts_with("http/1.1 200"), "{line}");
+        assert!(send(line, "kontiki-identity: BINDING\r\n").await.starts_with("http/1.1 200"), "{line}");
+        // A client behind a proxy cannot know the binding of the proxy's connection.
+        for guess in ["certificate", "token", &"0".repeat(64)] {
+            let response = send(line, &format!("kontiki-identity: {guess}\r\n")).await;
+            assert!(response.starts_with("http/1.1 400") && response.contains("user name is empty"), "{response}");
+        }
     }
     let asked = "origin: https://other.example\r\naccess-control-request-headers: kontiki-identity\r\n";
     let preflight = send("OPTIONS /v3/auth/user/list", asked).await;

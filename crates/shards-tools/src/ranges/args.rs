@@ -574,16 +574,11 @@ fn seconds(text: &str) -> Result<u64, String> {
 /// Whoever types `backup verify` does not want all data, unencrypted, in a file named `verify`.
 fn backup_file(path: PathBuf) -> Result<PathBuf, String> {
     let word = path.to_string_lossy().trim().to_lowercase();
-    let meant = match word.as_str() {
-        "now" | "list" | "verify" | "restore" => format!("kontiki backup {word}"),
-        "ls" | "show" | "status" => "kontiki backup list".to_owned(),
-        "check" => "kontiki backup verify".to_owned(),
-        "create" | "save" => "kontiki backup now".to_owned(),
-        "help" => "kontiki backup --help".to_owned(),
-        _ => return Ok(path),
-    };
+    if !["now", "list", "verify", "restore"].contains(&word.as_str()) {
+        return Ok(path);
+    }
     Err(format!(
-        "this command writes all data to a file. Did you mean `{meant}`? For a file with this name, use ./{}",
+        "this command writes all data to a file. Did you mean `kontiki backup {word}`? For a file with this name, use ./{}",
         path.display()
     ))
 }

@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use kontiki_cli::doctor::certificates::{self, Certificates, Origin};
 use kontiki_cli::doctor::finding::{Finding, Found, MemberLine};
 use kontiki_cli::doctor::words::shell;
-use kontiki_cli::doctor::{Process, Referral, Specialist, disks, machine, now};
+use kontiki_cli::doctor::{Process, Referral, Specialist, disks, exposure, machine, now};
 use kontiki_cli::file_kinds::is_store_dir;
 use kontiki_cli::output::Form;
 use kontiki_health::{State, runbooks};
@@ -139,7 +139,14 @@ fn of_cluster(health: &Health, found: &mut Found) -> Vec<String> {
         ));
     }
     let urls = stores().flat_map(|store| [&store.info.client_url, &store.info.peer_url]);
-    kontiki_cli::doctor::exposure::check(urls, found);
+    exposure::check(urls, found);
+    if policy.rights.is_empty() && stores().any(|store| exposure::is_remote(&store.info.client_url)) {
+        found.add(Finding::new(
+            "open-access",
+            "access control is off, so every client that can connect may read all keys and administer the cluster",
+            "grant permissions with `kontiki ranges access grant`. If all clients are trusted, add --ignore open-access",
+        ));
+    }
     if !health.has_backups {
         found.gap(
             "backups",

@@ -10,6 +10,7 @@ use kontiki_cli::units::{shown, size, time};
 use kontiki_shards::{Labels, Level, Profile, Settings};
 use kontiki_world::platform::MemoryLimit;
 
+use super::audit::AuditArgs;
 use super::backups::BackupArgs;
 use super::memory::MemoryPlan;
 use super::tls::TlsArgs;
@@ -20,13 +21,12 @@ const TIB: u64 = 1 << 40;
 
 const EXAMPLES: &str = "\
 Examples:
-  Three stores with the same --join bootstrap a cluster once all of them are running. On the first machine:
-    kontiki store --data-dir /var/lib/kontiki --listen 10.0.0.1:2379 --peer-listen 10.0.0.1:2380 \\
-        --join 10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379
-  Alternatively, bootstrap the cluster with a single store:
-    kontiki store --data-dir /var/lib/kontiki --listen 10.0.0.1:2379 --peer-listen 10.0.0.1:2380
-  Each additional store joins that cluster and receives its share of the ranges:
-    kontiki store --data-dir /var/lib/kontiki --listen 10.0.0.2:2379 --peer-listen 10.0.0.2:2380 --join 10.0.0.1:2379
+  Create the configuration files and the certificates of three stores, and start each store with its file:
+    kontiki init --store sharded 10.0.0.1 10.0.0.2 10.0.0.3 --zones a,b,c --backup-to /var/backups/kontiki
+    kontiki store --config-file /etc/kontiki/store.yaml
+  Start a store without TLS that only this machine can reach, and a second one that joins it:
+    kontiki store --data-dir one
+    kontiki store --data-dir two --listen 127.0.0.1:2479 --peer-listen 127.0.0.1:2480 --join 127.0.0.1:2379
 
 To try three stores on this machine, run `kontiki demo --sharded`.";
 
@@ -120,6 +120,8 @@ pub struct StoreArgs {
     pub tls: TlsArgs,
     #[command(flatten, next_help_heading = "Logging")]
     pub log: LogArgs,
+    #[command(flatten, next_help_heading = "Audit log")]
+    pub audit: AuditArgs,
 }
 
 /// The labels of a store.

@@ -10,11 +10,13 @@ use std::time::Duration;
 use clap::Parser;
 use kontiki_cli::process::{STOP_TIMEOUT, Signals, check_file_limit, end_runtime, runtime};
 use kontiki_cli::{notify, panics, version};
+use kontiki_rpc_server::observe::{AuditLog, AuditSettings};
 use kontiki_shards::{Node, NodeError, NodeOptions, StoreId, Waiting};
-use kontiki_tikv::{LIMITS, Limits, ServerOptions, serve_with_administrator};
+use kontiki_tikv::{LIMITS, Limits, Oversight, ServerOptions, serve_with_oversight};
 use tokio::sync::{oneshot, watch};
 
 mod args;
+mod audit;
 mod backups;
 mod inspect;
 mod join;
@@ -78,6 +80,7 @@ fn start(line: &StoreLine) -> Result<(), Problem> {
     let (args, mut warnings) = line.settle()?;
     let (args, log) = (&args, args.log.settle(&mut warnings)?);
     let schedule = args.backups.schedule(&args.data_dir, &mut warnings)?;
+    let audit = args.audit.settle(&mut warnings);
     warnings.extend(args.tls.warning());
     warnings.extend(args.memory().warning());
     if args.check_config {
@@ -94,7 +97,7 @@ fn start(line: &StoreLine) -> Result<(), Problem> {
     log.start()?;
     warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     let runtime = runtime()?;
-    let ended = runtime.block_on(serve(args, schedule));
+    let ended = runtime.block_on(serve(args, schedule, audit));
     end_runtime(runtime, ended.is_err());
     ended
 }
@@ -117,7 +120,7 @@ pub(crate) fn check_file(path: &str) -> Result<(), String> {
     check(&args).map_err(|problem| problem.to_string())
 }
 
-async fn serve(args: &StoreArgs, schedule: Option<Schedule>) -> Result<(), Problem> {
+async fn serve(args: &StoreArgs, schedule: Option<Schedule>, audit: Option<AuditSettings>) -> Result<(), Problem> {
     let mut signals = Signals::listen()?;
     let _ = kontiki_rpc_server::raise_open_files_limit(); // a failure is logged, and the store can run with the old limit
     check_file_limit()?;
@@ -131,6 +134,11 @@ async fn serve(args: &StoreArgs, schedule: Option<Schedule>) -> Result<(), Probl
         cores = kontiki_world::cores(),
         "starting a store"
     );
+    let start_audit = |settings: AuditSettings| {
+        let cannot_open = |error| format!("--audit-log-file: cannot open {}: {error}", settings.path);
+        AuditLog::start(&settings, &address).map_err(cannot_open)
+    };
+    let audit = audit.map(start_audit).transpose()?;
     let waiting = options.join.is_some().then(|| options.waiting.subscribe());
     let node = tokio::select! {
         node = Node::start(options) => node?,
@@ -157,9 +165,10 @@ async fn serve(args: &StoreArgs, schedule: Option<Schedule>) -> Result<(), Probl
     let backups = schedule.map(run_backups).map(tokio::spawn);
     let (close, closing) = oneshot::channel::<()>();
     let limits = Limits { connections_per_address_max: args.max_connections_per_address.get(), ..LIMITS };
-    let (store, administrator) = (node.store().clone(), args.tls.initial_admin.clone());
+    let store = node.store().clone();
+    let oversight = Oversight { initial_administrator: args.tls.initial_admin.clone(), audit: audit.clone() };
     let mut serving =
-        tokio::spawn(serve_with_administrator(store, server, limits, administrator, async { drop(closing.await) }));
+        tokio::spawn(serve_with_oversight(store, server, limits, oversight, async { drop(closing.await) }));
     let mut is_unfit = false;
     let outcome = tokio::select! {
         () = announce(&node, &address) => unreachable!("it never returns"),
@@ -195,6 +204,9 @@ async fn serve(args: &StoreArgs, schedule: Option<Schedule>) -> Result<(), Probl
         drop(close);
         let _ = serving.await; // the store stops, however its server has ended
         node.stop_after_hand_over().await;
+        if let Some(audit) = audit {
+            audit.stop().await;
+        }
     };
     stop(stopping, &mut signals).await;
     if is_unfit { Err(CANNOT_ENFORCE.into()) } else { Ok(outcome?) }

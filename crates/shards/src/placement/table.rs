@@ -118,6 +118,11 @@ impl Table {
         self.keyspaces_with_tombstones().into_iter().filter(|keyspace| !keyspace.is_tombstone()).collect()
     }
 
+    /// The name of the keyspace with this number.
+    pub fn keyspace_name(&self, id: u32) -> Option<String> {
+        if id == 0 { Some("DEFAULT".to_owned()) } else { self.keyspaces.get(&id).cloned() }
+    }
+
     /// The record of a deleted keyspace.
     pub fn deletion(&self, id: u32) -> Option<KeyspaceDeletion> {
         let setting = self.settings.get(&KeyspaceDeletion::key(id))?;

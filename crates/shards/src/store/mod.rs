@@ -246,6 +246,13 @@ impl Store {
         self.0.stores.subscribe()
     }
 
+    /// The name of a keyspace, as far as this store knows it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn keyspace_name(&self, id: u32) -> Option<String> {
+        self.0.table().keyspace_name(id)
+    }
+
     /// Waits until this store has applied everything that placement had committed before this call.
     pub(crate) async fn catch_up(&self) {
         let core = &*self.0;

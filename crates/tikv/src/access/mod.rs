@@ -15,15 +15,19 @@ mod locks;
 mod requests;
 mod settings;
 
+use std::net::SocketAddr;
 use std::ops::Deref;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use http::{HeaderMap, HeaderName, HeaderValue};
+use kontiki_rpc_server::Arrival;
+use kontiki_rpc_server::observe::Origin;
 use kontiki_shards::{Error, Policy, Right, Rights, Scope, StoreState};
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode, utf8_percent_encode};
 use tonic::Status;
 
 use crate::envelope::FEATURE_LEVEL;
+use crate::observe::Key;
 use crate::shared::Server;
 
 /// The header in which a store that passes on a call names its caller. It is empty for one without a name.
@@ -35,6 +39,7 @@ pub(crate) struct Caller {
     name: Option<Arc<str>>,
     /// The name in [`FORWARDED_FOR`]. It counts only if the sender may do everything anyway, so it can only take rights away.
     forwarded_for: Option<Arc<str>>,
+    address: Option<SocketAddr>,
     /// The highest feature level that a joining store supports. 0 in other calls, and for releases without levels.
     pub(crate) supported_level: u32,
 }
@@ -45,6 +50,9 @@ pub(crate) struct Session<'s> {
     name: Option<&'s str>,
     /// `None` if the caller may do everything.
     rights: Option<Arc<Rights>>,
+    caller: &'s Caller,
+    /// Receives the first key of the request, while the busiest prefixes are being counted.
+    first_key: Option<&'s OnceLock<Key>>,
 }
 
 /// A request is refused, and has changed nothing. The text says what is missing.
@@ -64,11 +72,19 @@ impl From<Denied> for Error {
 }
 
 impl Caller {
-    pub(crate) fn new(name: Option<Arc<str>>, headers: &HeaderMap) -> Caller {
+    pub(crate) fn new(arrival: &Arrival, headers: &HeaderMap) -> Caller {
         let forwarded_for =
             headers.get(&FORWARDED_FOR).map(|name| percent_decode(name.as_bytes()).decode_utf8_lossy().into());
         let level = headers.get(&FEATURE_LEVEL).and_then(|level| level.to_str().ok()?.parse().ok());
-        Caller { name, forwarded_for, supported_level: level.unwrap_or(0) }
+        let name = arrival.common_name.clone();
+        Caller { name, forwarded_for, address: arrival.address, supported_level: level.unwrap_or(0) }
+    }
+
+    /// The name in [`FORWARDED_FOR`] is reported only if it counts, so that nobody can blame another client.
+    pub(crate) fn origin(&self, server: &Server) -> Origin<'_> {
+        let counts = |name: &&Arc<str>| self.last_known_session(server).is_some_and(|it| it.name == Some(&***name));
+        let user = self.forwarded_for.as_ref().filter(counts);
+        Origin { tenant: None, user, certificate: self.name.as_ref(), address: self.address }
     }
 
     /// Names the caller for the store to which its call is passed on, which sees only this store's certificate.
@@ -119,14 +135,14 @@ impl Caller {
             let name = self.name.as_deref();
             let is_trusted =
                 server.store.profile().name.is_none_or(|own| Some(&own[..]) == name && self.forwarded_for.is_none());
-            Session { server, name, rights: (!is_trusted).then(Arc::default) }
+            Session { server, name, rights: (!is_trusted).then(Arc::default), caller: self, first_key: None }
         })
     }
 
     fn session_by<'s>(&'s self, server: &'s Server, policy: &Policy) -> Session<'s> {
-        let sender = Session::of(server, policy, self.name.as_deref());
+        let sender = Session::of(server, policy, self, self.name.as_deref());
         match self.forwarded_for.as_deref().filter(|_| sender.rights.is_none()) {
-            Some(name) => Session::of(server, policy, Some(name).filter(|name| !name.is_empty())),
+            Some(name) => Session::of(server, policy, self, Some(name).filter(|name| !name.is_empty())),
             None => sender,
         }
     }
@@ -149,13 +165,27 @@ fn is_store(server: &Server, policy: &Policy, name: &str) -> bool {
 }
 
 impl<'s> Session<'s> {
-    fn of(server: &'s Server, policy: &Policy, name: Option<&'s str>) -> Session<'s> {
+    fn of(server: &'s Server, policy: &Policy, caller: &'s Caller, name: Option<&'s str>) -> Session<'s> {
         let is_open = policy.rights.is_empty() && initial::admits(server, name);
         if is_open || name.is_some_and(|name| is_store(server, policy, name)) {
-            return Session { server, name, rights: None };
+            return Session { server, name, rights: None, caller, first_key: None };
         }
         let rights = name.and_then(|name| policy.rights.get(name)).cloned().unwrap_or_default();
-        Session { server, name, rights: Some(rights).filter(|rights| !rights.allow(Right::Steer)) }
+        Session {
+            server,
+            name,
+            rights: Some(rights).filter(|rights| !rights.allow(Right::Steer)),
+            caller,
+            first_key: None,
+        }
+    }
+
+    pub(crate) fn noting_first_key(self, first_key: Option<&'s OnceLock<Key>>) -> Session<'s> {
+        Session { first_key, ..self }
+    }
+
+    pub(crate) fn caller(&self) -> &'s Caller {
+        self.caller
     }
 
     pub(crate) fn may(&self, right: Right) -> bool {

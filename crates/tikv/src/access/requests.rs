@@ -8,6 +8,7 @@ use kontiki_shards::{
 use kontiki_txn::{KeyError, Read, Reply, Timestamp, Write, key};
 
 use crate::access::{Denied, Session};
+use crate::observe::{self, Audited};
 
 const TXN: u8 = Scope::TRANSACTIONAL;
 
@@ -28,12 +29,23 @@ fn scope_of_span(letter: u8, span: &Span) -> Scope {
 impl Session<'_> {
     /// Carries out a request if the caller may. The inner result is that of the store.
     pub(crate) async fn call(&self, request: Request) -> Result<Result<Response, Error>, Denied> {
+        if let Some(first_key) = self.first_key
+            && let Some(key) = observe::first_key(self, &request)
+        {
+            drop(first_key.set(key)); // a call may consist of several requests
+        }
+        let audited = Audited::request(self, &request);
         let changes_settings =
             matches!(request, Request::Placement(Placement::PutSetting(..) | Placement::DeleteSettings(_)));
-        if self.rights.is_none() && !changes_settings {
-            return Ok(self.store.call(request).await);
+        let result = if self.rights.is_none() && !changes_settings {
+            Ok(self.store.call(request).await)
+        } else {
+            Box::pin(self.call_with_care(request)).await
+        };
+        if let Some(audited) = audited {
+            audited.finish_request(&result);
         }
-        Box::pin(self.call_with_care(request)).await
+        result
     }
 
     async fn call_with_care(&self, request: Request) -> Result<Result<Response, Error>, Denied> {
@@ -177,6 +189,15 @@ impl Session<'_> {
 
     /// Carries out an extended request if the caller may.
     pub(crate) async fn call_extended(&self, request: ExtendedRequest) -> Result<ExtendedResponse, Error> {
+        let audited = Audited::extended(self, &request);
+        let result = self.carry_out_extended(request).await;
+        if let Some(audited) = audited {
+            audited.finish_with(&result);
+        }
+        result
+    }
+
+    async fn carry_out_extended(&self, request: ExtendedRequest) -> Result<ExtendedResponse, Error> {
         self.need_any()?;
         match &request {
             ExtendedRequest::Changes(changes) => {

@@ -19,6 +19,7 @@ use futures_util::FutureExt;
 use h2::RecvStream;
 use h2::server::SendResponse;
 use http::Request;
+use kontiki_rpc_server::Arrival;
 use kontiki_rpc_server::grpc::{timeout, within};
 use tonic::{Code, Status};
 
@@ -36,11 +37,11 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) async fn serve(
     server: &Arc<Server>,
     share: Arc<Share>,
-    name: Option<Arc<str>>,
+    arrival: &Arrival,
     mut request: Request<RecvStream>,
     respond: SendResponse<Bytes>,
 ) {
-    let caller = &Caller::new(name, request.headers());
+    let caller = &Caller::new(arrival, request.headers());
     match request.headers().get(&FORWARDED_HOST).map_or(Ok(None), |host| relay::target(&server.store, host)) {
         Ok(None) => {}
         Ok(Some(target)) => {

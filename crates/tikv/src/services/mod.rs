@@ -6,11 +6,13 @@ pub(crate) mod keys;
 mod outcome;
 pub(crate) mod placement;
 
+use std::sync::OnceLock;
 use std::time::Instant;
 
 use bytes::Bytes;
 use kontiki_api::health::health_check_response::ServingStatus;
 use kontiki_api::health::{HealthCheckRequest, HealthCheckResponse};
+use kontiki_shards::rescue::Step;
 use kontiki_shards::{Error, Placement, Request, Response, Right};
 use kontiki_tikv_api::kvrpcpb as pb;
 use tonic::Status;
@@ -20,6 +22,7 @@ use crate::envelope;
 use crate::grpc::{Frame, decode};
 use crate::introduction::Introduction;
 use crate::method::Method;
+use crate::observe::{self, Audited, Key};
 use crate::services::keys::{at_range, range_call, whole};
 use crate::services::outcome::Outcome;
 use crate::services::placement::{members, regions, safe_points};
@@ -35,27 +38,38 @@ pub(crate) async fn answer(
     request: Bytes,
 ) -> Result<Frame, Status> {
     let (began, again) = (Instant::now(), method.only_reads().then(|| request.clone()));
-    let mut outcome = admit(server, caller, method, request).await;
+    let first_key = server.observers.busiest.is_active().then(Box::<OnceLock<Key>>::default);
+    let request_bytes = request.len();
+    let mut outcome = admit(server, caller, method, request, first_key.as_deref()).await;
     let bytes = outcome.as_ref().map_or(0, |outcome| outcome.frame.message().len());
+    if let Some(first_key) = first_key {
+        observe::count(server, caller, first_key.get(), request_bytes + bytes);
+    }
     let mut room = share.unsent.room(bytes);
     if let (None, Some(request)) = (&room, again) {
         drop(outcome);
         room = Some(share.unsent.until_room(bytes).await);
-        outcome = Box::pin(admit(server, caller, method, request)).await;
+        outcome = Box::pin(admit(server, caller, method, request, None)).await;
     }
     server.calls.record(method, began.elapsed(), outcome.as_ref().map_or(true, |outcome| outcome.failed));
     outcome?.frame.charged(&share.budget, room.unwrap_or_default())
 }
 
-async fn admit(server: &Server, caller: &Caller, method: Method, bytes: Bytes) -> Result<Outcome, Status> {
+async fn admit(
+    server: &Server,
+    caller: &Caller,
+    method: Method,
+    bytes: Bytes,
+    first_key: Option<&OnceLock<Key>>,
+) -> Result<Outcome, Status> {
     match method {
         Method::Call => {
-            let result = own_call(server, caller, &bytes).await;
+            let result = own_call(server, caller, &bytes, first_key).await;
             Ok(Outcome { frame: envelope::pack_response(&result), failed: result.is_err() })
         }
         // Probes need no right.
         Method::Check => Ok(Outcome { frame: Frame::of(&health(server, &decode(bytes)?)?), failed: false }),
-        _ => dispatch(&session(server, caller).await?, method, bytes).await,
+        _ => dispatch(&session(server, caller).await?.noting_first_key(first_key), method, bytes).await,
     }
 }
 
@@ -98,9 +112,18 @@ async fn dispatch(server: &Session<'_>, method: Method, bytes: Bytes) -> Result<
         Method::KvDeleteRange => range_call::<pb::DeleteRangeRequest>,
         Method::SplitRegion => range_call::<pb::SplitRegionRequest>,
         // These are rare, and their futures are large.
-        _ => return Box::pin(dispatch_rare(server, method, bytes)).await.map(|frame| Outcome { frame, failed: false }),
+        _ => return Box::pin(audit_rare(server, method, bytes)).await.map(|frame| Outcome { frame, failed: false }),
     };
     at_range(server, decode_call(bytes.clone())?, bytes).await
+}
+
+async fn audit_rare(server: &Session<'_>, method: Method, bytes: Bytes) -> Result<Frame, Status> {
+    let audited = Audited::method(server, method);
+    let result = dispatch_rare(server, method, bytes).await;
+    if let Some(audited) = audited {
+        audited.finish(result.as_ref().map_or_else(Status::code, |_| tonic::Code::Ok));
+    }
+    result
 }
 
 async fn dispatch_rare(server: &Session<'_>, method: Method, bytes: Bytes) -> Result<Frame, Status> {
@@ -155,7 +178,12 @@ async fn dispatch_rare(server: &Session<'_>, method: Method, bytes: Bytes) -> Re
     })
 }
 
-async fn own_call(server: &Server, caller: &Caller, bytes: &[u8]) -> Result<Response, Error> {
+async fn own_call(
+    server: &Server,
+    caller: &Caller,
+    bytes: &[u8],
+    first_key: Option<&OnceLock<Key>>,
+) -> Result<Response, Error> {
     if let Some(joiner) = envelope::unpack_inquiry(bytes) {
         let session = caller.at_once(server);
         if let Some((cluster, address)) = joiner.filter(|_| session.may(Right::Steer)) {
@@ -174,7 +202,7 @@ async fn own_call(server: &Server, caller: &Caller, bytes: &[u8]) -> Result<Resp
         check_addressee(server, to)?;
         caller.at_once(server).need(Right::Steer)?;
         return match step {
-            Some(step) => Box::pin(server.store.rescue(step)).await.map(|()| Response::Done),
+            Some(step) => Box::pin(rescue(server, caller, step)).await.map(|()| Response::Done),
             None => Box::pin(server.store.survey()).await.map(|survey| envelope::pack_survey(&survey)),
         };
     }
@@ -193,7 +221,17 @@ async fn own_call(server: &Server, caller: &Caller, bytes: &[u8]) -> Result<Resp
         Request::Counters | Request::Placement(Placement::Cluster | Placement::Ranges(..) | Placement::Range(_))
     );
     let session = if is_status { caller.admit_to_status(server).await? } else { caller.admit(server).await? };
+    let session = session.noting_first_key(first_key);
     session.call(request).await?
+}
+
+async fn rescue(server: &Server, caller: &Caller, step: Step) -> Result<(), Error> {
+    let audited = Audited::administration(server, caller, "Recover", vec![("step", format!("{step:?}"))]);
+    let result = server.store.rescue(step).await;
+    if let Some(audited) = audited {
+        audited.finish_with(&result);
+    }
+    result
 }
 
 fn check_addressee(server: &Server, to: envelope::Addressee) -> Result<(), Error> {

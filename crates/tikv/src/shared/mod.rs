@@ -6,6 +6,7 @@ mod share;
 
 use std::sync::Arc;
 
+use kontiki_rpc_server::observe::Observers;
 use kontiki_rpc_server::{ConnectionCounters, Serving};
 use kontiki_shards::{Client, Store};
 use kontiki_tls::{Acceptor, Connector};
@@ -16,6 +17,7 @@ pub(crate) use share::{OpenRequests, Share};
 
 use crate::grpc::Budget;
 use crate::remote::Remote;
+use crate::serve::Oversight;
 
 /// Memory for the large requests and responses of all connections.
 const LARGE_REQUESTS_BYTES: usize = 512 << 20;
@@ -34,6 +36,8 @@ pub(crate) struct Server {
     examiner: Remote,
     /// The only client that is admitted while nobody has permissions. Without it, all are.
     pub(crate) initial_administrator: Option<String>,
+    /// The audit log, and the samples of the busiest clients.
+    pub(crate) observers: Observers,
     /// True if the console is served.
     pub(crate) console: bool,
     /// Figures for the plots of the console.
@@ -56,7 +60,7 @@ impl Server {
         acceptor: Option<Arc<Acceptor>>,
         connector: Option<Arc<Connector>>,
         console: bool,
-        initial_administrator: Option<String>,
+        Oversight { initial_administrator, audit }: Oversight,
         serving: &Serving,
     ) -> Server {
         let client = crate::remote::client(store.clone(), connector.clone());
@@ -69,6 +73,7 @@ impl Server {
             connector,
             console,
             initial_administrator,
+            observers: Observers { audit, ..Observers::default() },
             #[cfg(feature = "console")]
             timeline: Arc::default(),
             calls,

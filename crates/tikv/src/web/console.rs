@@ -33,6 +33,7 @@ pub(super) async fn respond(server: &Server, request: &Request<Bytes>) -> Result
     let body = match path {
         None => return Ok(page::redirect()),
         Some("state") => state(server, &Query::read(request.uri().query().unwrap_or_default())?).await?,
+        Some("settings") => json!({}), // `kontiki console` adds to these
         Some("locks") => {
             let cluster = responses::cluster(&server.store).await?;
             json::locks(&locks::report(&server.client, &cluster, Span::default(), LOCKS).await?, &cluster.keyspaces)

@@ -34,6 +34,12 @@ pub(super) async fn text(server: &Server) -> String {
     );
     let help = "Number of reads at a past timestamp that this store served locally, without contacting another store.";
     single(&mut text, "kontiki_store_resolved_reads_total", help, server.store.resolved_reads());
+    single(
+        &mut text,
+        "kontiki_store_audit_records_dropped_total",
+        "Number of audit records that were lost because the audit log was too slow or could not be written.",
+        server.observers.audit.as_ref().map_or(0, |audit| audit.dropped()),
+    );
     backups(&mut text, &server.store.backup_status());
     background_duties(&mut text, server);
     level::write(&mut text, &server.store.level_report());

@@ -3,6 +3,7 @@
 //! - `/health` and `/livez` are for probes, and [`metrics`] is for Prometheus;
 //! - [`pd`] and [`keyspaces`] have what TiKV's clients and their tests fetch from PD and from a store;
 //! - `console` serves the page under `/ui/`, its data and its buttons;
+//! - [`top`] ranks the busiest clients;
 //! - [`guard`] keeps pages of other sites from changing anything.
 
 #[cfg(feature = "console")]
@@ -16,6 +17,7 @@ mod metrics;
 mod page;
 mod pd;
 mod responses;
+mod top;
 
 use std::time::Duration;
 
@@ -24,8 +26,10 @@ use http::{Method, Request, Response, StatusCode};
 use kontiki_rpc_server::metrics::CONTENT_TYPE as METRICS_TYPE;
 use kontiki_shards::{Placement, Request as StoreRequest, Right, Scope};
 use serde_json::json;
+use tonic::Code;
 
 use crate::access::{Caller, Denied};
+use crate::observe::Audited;
 use crate::shared::Server;
 use responses::{Refusal, expect};
 
@@ -34,11 +38,39 @@ const HEALTH_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Answers a request that is not gRPC.
 pub(crate) async fn respond(server: &Server, caller: &Caller, request: Request<Bytes>) -> Response<Bytes> {
+    let audited = audit(server, caller, &request);
     let answer = async {
         authorize(server, caller, &request).await?;
-        route(server, &request).await
+        let response = route(server, &request).await?;
+        if request.uri().path() == top::PATH {
+            authorize(server, caller, &request).await?; // the caller may have lost its right while the calls were counted
+        }
+        Ok(response)
     };
-    answer.await.unwrap_or_else(Refusal::into_response)
+    let response = answer.await.unwrap_or_else(Refusal::into_response);
+    if let Some(audited) = audited {
+        audited.finish(match response.status() {
+            status if status.is_success() => Code::Ok,
+            StatusCode::FORBIDDEN => Code::PermissionDenied,
+            status if status.is_client_error() => Code::InvalidArgument,
+            _ => Code::Unavailable,
+        });
+    }
+    response
+}
+
+/// The body of a request for another path could be anything, including a value or a password.
+fn audit<'s>(server: &'s Server, caller: &'s Caller, request: &Request<Bytes>) -> Option<Box<Audited<'s>>> {
+    let path = request.uri().path();
+    if is_read(request) || path != "/ui/change" && !path.starts_with("/pd/api/v2/keyspaces") {
+        return None;
+    }
+    let body = String::from_utf8_lossy(request.body()).into_owned();
+    Audited::administration(server, caller, &format!("{} {path}", request.method()), vec![("body", body)])
+}
+
+fn is_read(request: &Request<Bytes>) -> bool {
+    [Method::GET, Method::HEAD].contains(request.method())
 }
 
 async fn authorize(server: &Server, caller: &Caller, request: &Request<Bytes>) -> Result<(), Refusal> {
@@ -51,7 +83,8 @@ async fn authorize(server: &Server, caller: &Caller, request: &Request<Bytes>) -
 /// The right that a request needs. Probes need none, and neither does what clients ask before they connect.
 fn right_for(request: &Request<Bytes>) -> Option<Right> {
     match request.uri().path() {
-        _ if ![Method::GET, Method::HEAD].contains(request.method()) => Some(Right::Steer),
+        _ if !is_read(request) => Some(Right::Steer),
+        top::PATH => Some(Right::Steer),
         "/health" | "/livez" | "/status" | "/config" | "/pd/ping" | "/pd/api/v1/ping" => None,
         "/ui/locks" => Some(Right::Read(Scope::All)),
         _ => Some(Right::Monitor),
@@ -83,6 +116,10 @@ async fn route(server: &Server, request: &Request<Bytes>) -> Result<Response<Byt
         "/metrics" => {
             get()?;
             Ok(responses::typed(StatusCode::OK, METRICS_TYPE, metrics::text(server).await))
+        }
+        top::PATH => {
+            get()?;
+            top::answer(server, request.uri().query().unwrap_or_default()).await
         }
         "/config" => get().map(|()| pd::config()),
         // Older releases of PD have these two without the version.

@@ -8,7 +8,9 @@ use crate::web::responses::{self, Refusal};
 
 /// A file of the console. An empty path is the page itself, which may look for other `stores` when its own has ended.
 pub(super) fn file(path: &str, stores: &[StoreInfo]) -> Result<Response<Bytes>, Refusal> {
-    let file = kontiki_pages::find(kontiki_pages::ranges::FILES, path).ok_or_else(Refusal::not_found)?;
+    let file = kontiki_pages::find(kontiki_pages::ranges::FILES, path);
+    let file =
+        file.or_else(|| kontiki_pages::find(kontiki_pages::manual::FILES, path)).ok_or_else(Refusal::not_found)?;
     let mut response = responses::typed(StatusCode::OK, file.content_type(), file.bytes);
     let policy =
         kontiki_rpc_server::page_policy(&stores.iter().map(|store| store.client_url.clone()).collect::<Vec<_>>());

@@ -14,6 +14,7 @@ use tonic::Status;
 
 use crate::access::Session;
 use crate::convert;
+use crate::observe::Audited;
 use crate::services::keys::keyspace::confine;
 use crate::services::keys::range_call::{RangeCall, check_cluster, span};
 use crate::services::outcome::{mismatch, status};
@@ -83,12 +84,13 @@ pub(crate) async fn destroy(
     server: &Session<'_>,
     request: pb::UnsafeDestroyRangeRequest,
 ) -> Result<pb::UnsafeDestroyRangeResponse, Status> {
+    let span = Span::new(request.start_key, request.end_key);
+    let audited = Audited::destruction(server, &span);
     let destroyed = async {
         check_cluster(server, &request.context.unwrap_or_default())?;
-        if request.start_key.is_empty() || request.end_key.is_empty() {
+        if span.start.is_empty() || span.end.is_empty() {
             return Err(Error::Invalid("UnsafeDestroyRange needs both a start key and an end key".into()));
         }
-        let span = Span::new(request.start_key, request.end_key);
         server.check(&Operation::Destroy(span.clone()))?;
         let whole = span.encoded();
         if whole.is_empty() {
@@ -102,7 +104,11 @@ pub(crate) async fn destroy(
         let steps = stream::iter(parts).map(|part| destroy_in(server, &span, part));
         steps.buffer_unordered(DESTROYED_AT_ONCE).try_collect().await
     };
-    let error = destroyed.await.err().map(|error| error.to_string()).unwrap_or_default();
+    let result = destroyed.await;
+    if let Some(audited) = audited {
+        audited.finish_with(&result);
+    }
+    let error = result.err().map(|error| error.to_string()).unwrap_or_default();
     Ok(pb::UnsafeDestroyRangeResponse { error, region_error: None })
 }
 

@@ -14,8 +14,9 @@ const COUNTERS: usize = 512;
 
 /// The heaviest items of a stream (Misra and Gries, "Finding repeated elements", 1982, with weights).
 #[derive(Debug)]
-pub(crate) struct Ranking<K> {
-    pub(crate) total: u64,
+pub struct Ranking<K> {
+    /// The weight of all items.
+    pub total: u64,
     counts: HashMap<K, u64>,
 }
 
@@ -26,9 +27,14 @@ impl<K> Default for Ranking<K> {
 }
 
 impl<K: Clone + Hash + Ord> Ranking<K> {
-    pub(crate) fn add(&mut self, key: K, weight: u64) {
+    /// Counts an item.
+    pub fn add(&mut self, key: &K, weight: u64) {
         self.total += weight;
-        *self.counts.entry(key).or_default() += weight;
+        if let Some(count) = self.counts.get_mut(key) {
+            *count += weight;
+            return;
+        }
+        self.counts.insert(key.clone(), weight);
         if self.counts.len() < 2 * COUNTERS {
             return;
         }
@@ -43,12 +49,13 @@ impl<K: Clone + Hash + Ord> Ranking<K> {
         });
     }
 
-    pub(crate) fn get(&self, key: &K) -> u64 {
+    /// The count of an item, or zero if it is too light.
+    pub fn get(&self, key: &K) -> u64 {
         self.counts.get(key).copied().unwrap_or(0)
     }
 
     /// The heaviest items with their counts, the highest first.
-    pub(crate) fn top(&self, most: usize) -> Vec<(K, u64)> {
+    pub fn top(&self, most: usize) -> Vec<(K, u64)> {
         let mut top: Vec<(&K, &u64)> = self.counts.iter().collect();
         top.cold_sort_by(|a, b| b.1.cmp(a.1).then_with(|| a.0.cmp(b.0)));
         top.into_iter().take(most).map(|(key, count)| (key.clone(), *count)).collect()
@@ -57,7 +64,7 @@ impl<K: Clone + Hash + Ord> Ranking<K> {
 
 /// The samples that are being taken. Without any, counting costs one load of a flag.
 #[derive(Debug)]
-pub(crate) struct Sampler<T> {
+pub struct Sampler<T> {
     is_active: AtomicBool,
     samples: Mutex<[Option<T>; SAMPLES_MAX]>,
 }
@@ -69,19 +76,20 @@ impl<T> Default for Sampler<T> {
 }
 
 impl<T> Sampler<T> {
-    pub(crate) fn is_active(&self) -> bool {
+    /// Whether any sample is being taken.
+    pub fn is_active(&self) -> bool {
         self.is_active.load(Ordering::Relaxed)
     }
 
     /// Calls `count` for each running sample.
-    pub(crate) fn count(&self, count: impl FnMut(&mut T)) {
+    pub fn count(&self, count: impl FnMut(&mut T)) {
         if self.is_active() {
             self.samples.lock().iter_mut().flatten().for_each(count);
         }
     }
 
     /// Begins to count. None if too many samples are being taken.
-    pub(crate) fn begin(&self, empty: T) -> Option<Sample<'_, T>> {
+    pub fn begin(&self, empty: T) -> Option<Sample<'_, T>> {
         let mut samples = self.samples.lock();
         let slot = samples.iter().position(Option::is_none)?;
         samples[slot] = Some(empty);
@@ -98,7 +106,8 @@ impl<T> Sampler<T> {
 }
 
 /// A running sample. Counting ends when it is dropped.
-pub(crate) struct Sample<'a, T> {
+#[derive(Debug)]
+pub struct Sample<'a, T> {
     sampler: &'a Sampler<T>,
     /// `None` once it has ended, because another sample may have the slot then.
     slot: Option<usize>,
@@ -106,7 +115,7 @@ pub(crate) struct Sample<'a, T> {
 
 impl<T> Sample<'_, T> {
     /// Ends the sample and returns what was counted.
-    pub(crate) fn finish(mut self) -> T {
+    pub fn finish(mut self) -> T {
         self.sampler.end(self.slot.take().expect("a sample ends once"))
     }
 }
@@ -127,9 +136,9 @@ mod tests {
     fn a_frequent_key_is_found_among_many_rare_ones() {
         let mut ranking = Ranking::default();
         for number in 1..=20_000_u32 {
-            ranking.add(number, 1);
+            ranking.add(&number, 1);
             if number % 10 == 0 {
-                ranking.add(0, 1);
+                ranking.add(&0, 1);
             }
             assert!(ranking.counts.len() < 2 * COUNTERS);
         }
