@@ -25,7 +25,7 @@ use crate::unpack::unpack;
 
 const EXAMPLES: &str = "\
 Examples:
-  kontiki export etcd.db --endpoints http://10.0.0.1:2379
+  kontiki export etcd.db --endpoints https://10.0.0.1:2379
   kontiki export etcd.db --snapshot backup.db
   etcdutl snapshot restore etcd.db --data-dir /var/lib/etcd";
 

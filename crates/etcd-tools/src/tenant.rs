@@ -33,7 +33,7 @@ Examples:
   kontiki snapshot save --tenant shop shop.db
   kontiki tenant restore shop --from /srv/backups --replace --time '10m ago' --bump-revision 1000000000
   kontiki tenant restore --all --from /srv/backups --bump-revision 1000000000
-  kontiki import --from http://etcd:2379 --to http://kontiki:2379 --tenant shop
+  kontiki import --from https://etcd:2379 --to https://kontiki:2379 --tenant shop
 
 A tenant is an isolated etcd instance, with its own keys, revisions and users, hosted by the members of a cluster.
 If authentication is enabled, these commands require the root role.";

@@ -14,7 +14,7 @@ mod verify;
 
 const EXAMPLES: &str = "\
 Examples:
-  kontiki backup now --all --to /srv/backups --endpoints http://10.0.0.1:2379
+  kontiki backup now --all --to /srv/backups --endpoints https://10.0.0.1:2379
   kontiki backup list --from s3://bucket/kontiki --s3-endpoint https://storage.example.org
   kontiki backup restore --from /srv/backups --time '10m ago' --data-dir restored
   kontiki backup restore --all --config-file /etc/kontiki/kontiki.yaml

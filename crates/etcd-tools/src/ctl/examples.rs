@@ -56,7 +56,7 @@ Examples:
 pub const MEMBER: &str = "\
 Examples:
   kontiki ctl member list -w table
-  kontiki ctl member add m3 --learner --peer-urls=http://10.0.0.4:2380
+  kontiki ctl member add m3 --learner --peer-urls=https://10.0.0.4:2380
   kontiki ctl member promote m3
   kontiki ctl member remove m1
   kontiki ctl member remove 8e9e05c52164694d
@@ -74,7 +74,7 @@ Example:
 
 pub const MIRROR: &str = "\
 Example:
-  kontiki ctl make-mirror --prefix=config/ http://10.1.0.1:2379";
+  kontiki ctl make-mirror --prefix=config/ https://10.1.0.1:2379";
 
 pub const AUTH: &str = "\
 Example:
@@ -105,5 +105,5 @@ Examples:
 
   For a three-member cluster, run this on each machine with that member's name and peer URL:
   kontiki snapshot restore backup.db --data-dir=/var/lib/kontiki --name=m0 \\
-      --initial-advertise-peer-urls=http://10.0.0.1:2380 \\
-      --initial-cluster=m0=http://10.0.0.1:2380,m1=http://10.0.0.2:2380,m2=http://10.0.0.3:2380";
+      --initial-advertise-peer-urls=https://10.0.0.1:2380 \\
+      --initial-cluster=m0=https://10.0.0.1:2380,m1=https://10.0.0.2:2380,m2=https://10.0.0.3:2380";

@@ -17,9 +17,9 @@ use crate::two_clusters::{Source, Target};
 const EXAMPLES: &str = "\
 Examples:
   kontiki import --data-dir /var/lib/etcd
-  kontiki import --from http://etcd-0:2379 --to http://kontiki-0:2379 --follow
+  kontiki import --from https://etcd-0:2379 --to https://kontiki-0:2379 --follow
   kontiki import --from https://etcd-0:2379 --from-cacert ca.crt --from-user root --passwords passwords.txt \\
-      --to http://kontiki-0:2379
+      --to https://kontiki-0:2379
 
 The --passwords file contains one user:password line per user.
 

@@ -15,10 +15,10 @@ use crate::two_clusters::{Source, Target};
 
 const EXAMPLES: &str = "\
 Examples:
-  kontiki standby follow --from http://etcd-0:2379 --to http://kontiki-0:2379
-  kontiki standby status --to http://kontiki-0:2379 --wait 2m
-  kontiki standby promote --from http://etcd-0:2379 --to http://kontiki-0:2379 --switch ./switch-clients.sh
-  kontiki standby follow --from http://kontiki-0:2379 --to http://etcd-0:2379 --isolated-etcd
+  kontiki standby follow --from https://etcd-0:2379 --to https://kontiki-0:2379
+  kontiki standby status --to https://kontiki-0:2379 --wait 2m
+  kontiki standby promote --from https://etcd-0:2379 --to https://kontiki-0:2379 --switch ./switch-clients.sh
+  kontiki standby follow --from https://kontiki-0:2379 --to https://etcd-0:2379 --isolated-etcd
 
 In every command, --from is the source and --to is its standby. List the members themselves, and not a proxy that is
 switched during the cutover.";
