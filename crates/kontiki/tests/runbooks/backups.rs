@@ -62,7 +62,7 @@ fn a_clone_neither_contacts_the_original_nor_changes_its_backups() {
         drill.on(machine, "systemctl stop kontiki", &[]);
     }
     let urls = drill.peer_urls.iter().chain(&drill.client_urls);
-    let listeners: Vec<_> = urls.map(|url| TcpListener::bind(url.trim_start_matches("http://")).unwrap()).collect();
+    let listeners: Vec<_> = urls.map(|url| TcpListener::bind(url.trim_start_matches("https://")).unwrap()).collect();
     let backups = files(directory.path());
     drill.shell.variables.push((page.quotes("ETCD_BACKUP_TO"), destination.to_owned()));
 
@@ -78,7 +78,7 @@ fn a_clone_neither_contacts_the_original_nor_changes_its_backups() {
     assert_eq!(members.lines().count(), 1, "{members}");
 
     for (tenant, value) in [("", "original"), ("--tenant shop", "of-the-tenant")] {
-        let ctl = format!("kontiki ctl --endpoints http://127.0.0.1:{} {tenant}", ports[0]);
+        let ctl = format!("kontiki ctl --config-file clone.yaml {tenant}");
         assert_eq!(drill.shell.run(&format!("{ctl} get key --print-value-only")).trim_end(), value);
         drill.shell.run(&format!("{ctl} put key changed"));
     }
@@ -108,7 +108,7 @@ fn files(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 fn backup_failing() {
     let mut page = Section::page("etcd/runbooks/backup-failing.md");
     let destination = "/var/backups/kontiki/mount/backups";
-    let mut drill = Drill::prepare(1, "http", &format!("backup-to: {destination}\nbackup-interval: 1s"));
+    let mut drill = Drill::prepare(1, &format!("backup-to: {destination}\nbackup-interval: 1s"));
     // A file in the path makes every attempt fail, even for root.
     let obstacle = drill.path(0, "/var/backups/kontiki/mount");
     std::fs::write(&obstacle, "").unwrap();

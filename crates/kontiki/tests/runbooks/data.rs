@@ -21,7 +21,7 @@ pub fn restore(drill: &mut Drill, files: [&str; 3], token: &str, bump: &str) {
 
 /// The different hashes in the output of `endpoint hashkv`, which must have all members.
 fn different_hashes(printed: &str) -> usize {
-    let lines = printed.lines().filter(|line| line.starts_with("http://"));
+    let lines = printed.lines().filter(|line| line.starts_with("https://"));
     let mut hashes: Vec<&str> = lines.map(|line| line.split(", ").nth(1).unwrap()).collect();
     assert_eq!(hashes.len(), 3, "{printed}");
     hashes.sort_unstable();
@@ -91,8 +91,7 @@ fn accidental_deletion() {
     assert_eq!(expected.lines().count(), 12, "{expected}");
 
     let write_back = page.commands();
-    let member = drill.client_urls[0].clone();
-    drill.on(0, &write_back, &[("PREFIX", "app/"), ("SOURCE", &member), ("REVISION", &revision)]);
+    drill.on(0, &write_back, &[("PREFIX", "app/"), ("REVISION", &revision)]);
     assert_eq!(drill.shell.run(ALL), expected);
 
     // The same again, but the history is compacted before anybody notices.
@@ -105,8 +104,8 @@ fn accidental_deletion() {
     let words = [("TIME", &*time), ("12379", &*ports[0]), ("12380", &*ports[1])];
     let rescue = drill.shell.start(&drill.filled(0, &page.commands(), &words));
     rescue.line_with("ready to serve client requests");
-    let source = drill.filled(0, page.quotes("http://127.0.0.1:12379"), &words);
-    drill.on(0, &write_back, &[("PREFIX", "app/"), ("SOURCE", &source), ("REVISION", "0")]);
+    let from_rescue = format!("kontiki ctl {}", page.quotes("--config-file rescue.yaml"));
+    drill.on(0, &write_back.replacen("kontiki ctl", &from_rescue, 1), &[("PREFIX", "app/"), ("REVISION", "0")]);
     drop(page.commands()); // these are for tenants
     assert_eq!(drill.shell.run(ALL), expected);
 }

@@ -1,4 +1,4 @@
-//! A recovery drill: a cluster as the Debian package sets it up, with a directory for each machine, and an operator who
+//! A recovery drill: a cluster as `kontiki init` and the Debian package set it up, with a directory for each machine, and an operator who
 //! follows a page of the manual.
 //!
 //! The commands run as they are written, with three changes: words in capitals and the package's paths are replaced,
@@ -8,13 +8,19 @@ use std::path::PathBuf;
 
 use serde_json::Value;
 
+use super::init_files;
 use super::page::Section;
 use super::shell::Shell;
 use crate::support::{Cluster, eventually};
 
 const READY: &str = "ready to serve client requests";
+/// All machines share this directory.
+const BACKUPS: &str = "/var/backups/kontiki";
 /// The package's directories, which are below each machine's own here.
-const PLACES: [&str; 3] = ["/etc/kontiki", "/var/lib/kontiki", "/var/backups/kontiki"];
+const PLACES: [&str; 3] = ["/etc/kontiki", "/var/lib/kontiki", BACKUPS];
+const MACHINE_SETTINGS: &str = "name: NAME\ndata-dir: /var/lib/kontiki/data\ninitial-cluster: MEMBERS\nbcrypt-cost: 4\n\
+    listen-client-urls: CLIENT_URL\nadvertise-client-urls: CLIENT_URL\n\
+    listen-peer-urls: PEER_URL\ninitial-advertise-peer-urls: PEER_URL";
 
 /// The tenant that has all data in a drill [with a tenant](Drill::with_tenant).
 pub const TENANT: &str = "shop";
@@ -36,22 +42,49 @@ pub struct Drill {
 impl Drill {
     /// Starts members with these further lines in their settings.
     pub fn start(members: usize, settings: &str) -> Drill {
-        let mut drill = Drill::prepare(members, "http", settings);
+        let mut drill = Drill::prepare(members, settings);
         drill.start_all();
         drill
     }
 
     /// Writes the settings of the members without starting them.
-    pub fn prepare(members: usize, scheme: &str, settings: &str) -> Drill {
+    pub fn prepare(members: usize, settings: &str) -> Drill {
+        let mut drill = Drill::with_machines(members);
+        let destination = drill.path(0, BACKUPS).display().to_string();
+        init_files::init(&mut drill.shell, "etcd", members, &destination);
+        let settings = format!("{MACHINE_SETTINGS}\nlisten-metrics-urls:\n{settings}");
+        for machine in 0..members {
+            let source = init_files::member_directory(&drill.shell, machine);
+            drill.on(machine, &format!("cp {}/* /etc/kontiki/", source.display()), &[]);
+            let file = std::fs::read_to_string(source.join("kontiki.yaml")).unwrap();
+            let file = file.replace(source.to_str().unwrap(), drill.path(machine, "/etc/kontiki").to_str().unwrap());
+            drill.configure(machine, &init_files::with_settings(&file, &drill.filled(machine, &settings, &[])));
+        }
+        let own_destination = settings.lines().find(|line| line.starts_with("backup-to:")).unwrap_or_default();
+        let profile = format!("endpoints: {}\n{own_destination}", drill.client_urls.join(","));
+        init_files::change_profile(&drill.shell, &drill.filled(0, &profile, &[]));
+        drill
+    }
+
+    /// The same without `kontiki init`. The settings must name the certificates.
+    pub fn prepare_with_own_certificates(members: usize, settings: &str) -> Drill {
+        let mut drill = Drill::with_machines(members);
+        drill.shell.variables.push(("ETCDCTL_ENDPOINTS", drill.client_urls.join(",")));
+        for machine in 0..members {
+            drill.configure(machine, &drill.filled(machine, &format!("{MACHINE_SETTINGS}\n{settings}\n"), &[]));
+        }
+        drill
+    }
+
+    fn with_machines(members: usize) -> Drill {
         let cluster = Cluster::prepare(members, &[]);
         let urls = |flag: &str| -> Vec<String> {
             let url = |index| cluster.arguments(index).iter().find_map(|word| word.strip_prefix(flag)).unwrap();
-            (0..members).map(|index| url(index).replace("http", scheme)).collect()
+            (0..members).map(|index| url(index).replace("http", "https")).collect()
         };
         let (client_urls, peer_urls) = (urls("--listen-client-urls="), urls("--listen-peer-urls="));
-        let mut shell = Shell::new(cluster.directory());
-        shell.variables.push(("ETCDCTL_ENDPOINTS", client_urls.join(",")));
-        let mut drill = Drill {
+        let shell = Shell::new(cluster.directory());
+        let drill = Drill {
             cluster,
             shell,
             client_urls,
@@ -59,21 +92,15 @@ impl Drill {
             ctl: "kontiki ctl".to_owned(),
             doctor: "kontiki doctor".to_owned(),
         };
-        (0..members).for_each(|machine| drill.install(machine, settings));
+        for (machine, place) in (0..members).flat_map(|machine| PLACES.map(|place| (machine, place))) {
+            std::fs::create_dir_all(drill.path(machine, place)).unwrap();
+        }
         drill
     }
 
-    fn install(&mut self, machine: usize, settings: &str) {
-        for place in PLACES {
-            std::fs::create_dir_all(self.path(machine, place)).unwrap();
-        }
-        let text = format!(
-            "name: NAME\ndata-dir: /var/lib/kontiki/data\ninitial-cluster: MEMBERS\nbcrypt-cost: 4\n\
-             listen-client-urls: CLIENT_URL\nadvertise-client-urls: CLIENT_URL\n\
-             listen-peer-urls: PEER_URL\ninitial-advertise-peer-urls: PEER_URL\n{settings}\n"
-        );
+    fn configure(&mut self, machine: usize, settings: &str) {
         let file = self.path(machine, "/etc/kontiki/kontiki.yaml");
-        std::fs::write(&file, self.filled(machine, &text, &[])).unwrap();
+        std::fs::write(&file, settings).unwrap();
         self.cluster.set_flags(machine, vec!["server".to_owned(), format!("--config-file={}", file.display())]);
     }
 
@@ -105,6 +132,7 @@ impl Drill {
 
     /// Where a path of a machine is.
     pub fn path(&self, machine: usize, path: &str) -> PathBuf {
+        let machine = if path.starts_with(BACKUPS) { 0 } else { machine };
         self.cluster.directory().join(format!("machine{machine}{path}"))
     }
 
@@ -211,7 +239,7 @@ impl Drill {
     /// Waits until the cluster is healthy, and all machines have a member with a vote.
     pub fn healthy(&self) {
         let all = format!("{0} of {0} voting members are responding", self.cluster.size());
-        self.shell.until("kontiki ctl status", |succeeded, output| succeeded && output.contains(&all));
+        self.shell.until("kontiki status", |succeeded, output| succeeded && output.contains(&all));
     }
 
     /// Writes a key, with as many attempts as necessary.

@@ -1,28 +1,31 @@
 //! Drills in which a client causes the trouble.
 
-use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
+use kontiki_etcd_client::Address;
+use kontiki_etcd_client::http::Request;
 
 use super::drill::{Drill, TENANT, field};
+use super::init_files::administrator;
 use super::page::Section;
-use crate::support::eventually;
+use crate::support::{PATIENCE, eventually};
 
 const WATCHES: u64 = 300;
 
-/// Adds root and two applications, `good` and `wild`. Each has a role with its name, for the keys under `app/`. The
+/// Adds two applications, `good` and `wild`. Each has a role with its name, for the keys under `app/`. The
 /// operator is root.
 fn with_applications(mut drill: Drill) -> Drill {
-    let commands = "for name in root good wild; do
+    let commands = "for name in good wild; do
             kontiki ctl user add $name:secret
             kontiki ctl role add $name
             kontiki ctl user grant-role $name $name
         done
         kontiki ctl role grant-permission good readwrite app/ --prefix
-        kontiki ctl role grant-permission wild readwrite app/ --prefix
-        kontiki ctl auth enable";
+        kontiki ctl role grant-permission wild readwrite app/ --prefix";
     drill.shell.run(&commands.replace("kontiki ctl", &drill.ctl));
-    drill.shell.variables.push(("ETCDCTL_USER", "root:secret".to_owned()));
     if drill.has_tenant() {
+        let commands = "kontiki ctl user add root --no-password
+            kontiki ctl user grant-role root root
+            kontiki ctl auth enable";
+        drill.shell.run(&commands.replace("kontiki ctl", &drill.ctl));
         drill.doctor = format!("kontiki doctor --tenant {TENANT}");
     }
     drill
@@ -38,10 +41,12 @@ fn writer(drill: &Drill, user: &str, pace: &str) -> String {
 /// A metric of the tenant that has the drill's data.
 fn metric(drill: &Drill, machine: usize, name: &str) -> u64 {
     let prefix = if drill.has_tenant() { format!("/tenants/{TENANT}/etcd") } else { String::new() };
-    let mut stream = TcpStream::connect(("127.0.0.1", drill.cluster.client_port(machine))).unwrap();
-    stream.write_all(format!("GET {prefix}/metrics HTTP/1.0\r\nHost: 127.0.0.1\r\n\r\n").as_bytes()).unwrap();
-    let mut text = String::new();
-    stream.read_to_string(&mut text).unwrap();
+    let (path, address) = (format!("{prefix}/metrics"), Address::parse(&drill.client_urls[machine]).unwrap());
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let text = runtime
+        .block_on(Request::get(&path, PATIENCE).send(&address, Some(&administrator(&drill.shell))))
+        .unwrap()
+        .body;
     text.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok()).unwrap_or_else(|| panic!("no {name}"))
 }
 
@@ -102,13 +107,14 @@ fn watch_storm_in_a_tenant() {
 fn watches_storm(drill: Drill) {
     let mut page = Section::page("etcd/runbooks/watch-storm.md");
     let mut drill = with_applications(drill);
-    let watches = |drill: &Drill| metric(drill, 0, "etcd_debugging_mvcc_watcher_total");
+    // The change log of the backups may have a watch on this member.
+    let watches = |drill: &Drill| metric(drill, 0, "etcd_debugging_mvcc_watcher_total").saturating_sub(1);
     page.quotes("etcd_debugging_mvcc_watcher_total");
     let watch = format!("{} --endpoints {} --user wild:secret watch", drill.ctl, drill.client_urls[0]);
     // The input stays open, because the command ends with it.
     let lines = format!("for n in {{1..{WATCHES}}}; do echo watch app/ --prefix; done; sleep 300");
     let _wild = drill.shell.start(&format!("({lines}) | {watch} -i > /dev/null"));
-    eventually(|| if watches(&drill) >= WATCHES { Ok(()) } else { Err("the watches are not open".to_owned()) });
+    eventually(|| if watches(&drill) >= WATCHES - 1 { Ok(()) } else { Err("the watches are not open".to_owned()) });
     let _good = drill.shell.start(&writer(&drill, "good", "--clients 8 --rate 20"));
     drill.doctor_finds(&page, "watch-storm", "");
 

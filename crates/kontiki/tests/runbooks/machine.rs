@@ -9,7 +9,7 @@ const MOVE_DATA_DIRECTORY: &str = "etcd/move-data-directory.md";
 
 /// Members of which the first one can get the troubles of `trouble.c`.
 fn with_troubled_member(members: usize, settings: &str) -> Drill {
-    let mut drill = Drill::prepare(members, "http", settings);
+    let mut drill = Drill::prepare(members, settings);
     let library = drill.path(0, "/trouble.so");
     crate::support::build_trouble(&library);
     drill.cluster.set_variable(0, "LD_PRELOAD", library);
@@ -233,7 +233,7 @@ fn sign(request: &str, days: u32, certificate: &str) -> String {
 fn expired_certificates() {
     let mut page = Section::page("etcd/runbooks/expired-certificates.md");
     let settings = format!("client-transport-security:\n{TLS}\npeer-transport-security:\n{TLS}");
-    let mut drill = Drill::prepare(3, "https", &settings);
+    let mut drill = Drill::prepare_with_own_certificates(3, &settings);
     drill.shell.run(&format!("openssl req -x509 {NEW_KEY} -days 3650 -subj /CN=ca -keyout ca.key -out ca.crt"));
     drill.shell.run(&format!("openssl req {NEW_KEY} -subj /CN=operator -keyout client.key -out client.csr"));
     drill.shell.run(&sign("client.csr", 365, "client.crt"));

@@ -1,5 +1,7 @@
 //! Drills in which members are lost.
 
+use std::os::unix::fs::PermissionsExt as _;
+
 use super::drill::Drill;
 use super::page::Section;
 use crate::support::eventually;
@@ -133,4 +135,29 @@ fn a_member_does_not_come_back() {
     drill.healthy();
     assert_ne!(drill.id(2), id);
     assert_eq!([drill.get(2, "before"), drill.get(2, "meanwhile")], ["kept", "written"]);
+}
+
+#[test]
+fn commands_with_the_members_file_work_although_its_certificate_names_no_user() {
+    let mut drill = Drill::start(1, "admin-cert-cn: root").with_tenant();
+    let certificate = "--cert /etc/kontiki/server.crt --key /etc/kontiki/server.key";
+    let (is_admitted, said) = drill.attempt(0, &format!("kontiki ctl {certificate} get key"), &[]);
+    assert!(!is_admitted && said.contains("access denied"), "{said}");
+
+    drill.shell.variables.retain(|(name, _)| *name != "KONTIKI_PROFILE");
+    let file = "--config-file /etc/kontiki/kontiki.yaml";
+    for command in ["backup now --all", "ctl user list", "tenant list", "top --duration 1s"] {
+        drill.on(0, &format!("kontiki {command} {file}"), &[]);
+    }
+    let (_, report) = drill.attempt(0, &format!("kontiki doctor {file}"), &[]);
+    assert!(report.contains("m0") && !report.contains("cannot-check") && !report.contains("unreachable"), "{report}");
+
+    // The token of an earlier process is useless.
+    let token = drill.path(0, "/var/lib/kontiki/data/member/local-token");
+    assert_eq!(token.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+    let earlier = std::fs::read(&token).unwrap();
+    drill.on(0, "systemctl restart kontiki", &[]);
+    std::fs::write(&token, earlier).unwrap();
+    let (is_admitted, said) = drill.attempt(0, &format!("kontiki ctl user list {file}"), &[]);
+    assert!(!is_admitted && said.contains("access denied"), "{said}");
 }

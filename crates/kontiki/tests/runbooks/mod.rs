@@ -5,6 +5,7 @@ mod backups;
 mod data;
 mod deploy;
 mod drill;
+mod init_files;
 mod load;
 mod machine;
 mod members;

@@ -4,8 +4,10 @@ mod production;
 mod tasks;
 
 use kontiki_shards::{Space, TxnOptions};
+use kontiki_tls::Connector;
 use rustix::process::Signal;
 
+use super::init_files;
 use super::page::Section;
 use super::shell::Shell;
 use crate::stores::cluster::{Store, client, until_voters};
@@ -31,20 +33,52 @@ fn flags(store: &Store) -> String {
     )
 }
 
-/// Three stores in three zones with backups, and the terminal of their operator.
+/// A terminal with the administrator's profile, and the configuration of `kontiki init` for every store of a drill.
+fn init(dir: &std::path::Path) -> Shell {
+    let mut shell = Shell::new(dir);
+    let destination = dir.join("backups").display().to_string();
+    std::fs::create_dir(&destination).unwrap();
+    init_files::init(&mut shell, "sharded", 1, &destination);
+    shell.variables.push(("DESTINATION", destination));
+    let file = std::fs::read_to_string(init_files::member_directory(&shell, 0).join("store.yaml")).unwrap();
+    let settings = "data-dir:\nlisten:\nadvertise:\npeer-listen:\npeer-advertise:\nbackup-changes-interval: 1s";
+    std::fs::write(shell.home.join("common.yaml"), init_files::with_settings(&file, settings)).unwrap();
+    shell
+}
+
+/// The flag for that configuration.
+fn configuration(shell: &Shell) -> String {
+    format!("--config-file={}", shell.home.join("common.yaml").display())
+}
+
+fn administrator(shell: &Shell) -> Option<Connector> {
+    Some(Connector::for_command_line(init_files::administrator(shell)).unwrap())
+}
+
+fn connect(shell: &Shell, stores: &[Store]) {
+    let endpoints: Vec<String> = stores.iter().map(|store| format!("https://{}", store.address)).collect();
+    init_files::change_profile(shell, &format!("endpoints: {}", endpoints.join(",")));
+}
+
+/// Three stores in three zones, and the terminal of their operator.
 async fn start(dir: &std::path::Path) -> ([Store; 3], Shell) {
     let mut stores = [(); 3].map(|()| Store::new());
-    let mut shell = Shell::new(dir);
-    let endpoints = stores.each_ref().map(|store| &store.address[..]).join(",");
-    let destination = dir.join("backups").display().to_string();
-    let to = format!("--backup-to={destination}");
+    let shell = init(dir);
     let first = stores[0].join();
     for (store, zone) in stores.iter_mut().zip(["--zone=a", "--zone=b", "--zone=c"]) {
-        store.start(&[zone, &to, "--backup-changes-interval=1s", &first][..if zone == "--zone=a" { 3 } else { 4 }]);
+        store.start(&[zone, &configuration(&shell), &first][..if zone == "--zone=a" { 2 } else { 3 }]);
         store.until_ready();
     }
-    until_voters(&client(&stores, None), &[1, 2, 3]).await;
-    shell.variables.extend([("KONTIKI_ENDPOINTS", endpoints), ("DESTINATION", destination)]);
+    connect(&shell, &stores);
+    until_voters(&client(&stores, administrator(&shell)), &[1, 2, 3]).await;
+    (stores, shell)
+}
+
+/// The same with one store.
+fn start_one(dir: &std::path::Path) -> ([Store; 1], Shell) {
+    let shell = init(dir);
+    let stores = [Store::ready(&[&configuration(&shell)])];
+    connect(&shell, &stores);
     (stores, shell)
 }
 
@@ -52,9 +86,7 @@ async fn start(dir: &std::path::Path) -> ([Store; 3], Shell) {
 async fn a_zone_a_disk_and_then_a_majority_are_lost() {
     let dir = tempfile::tempdir().unwrap();
     let (mut stores, shell) = start(dir.path()).await;
-    let first = Section::page("sharded/runbooks.md")
-        .commands()
-        .replace("10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379", "$KONTIKI_ENDPOINTS");
+    let first = Section::page("sharded/runbooks.md").commands();
     shell.run("kontiki ranges put greeting hello");
     shell.until(&first, |is_healthy, said| is_healthy && said.contains("survives the loss of any one zone"));
 
@@ -63,14 +95,19 @@ async fn a_zone_a_disk_and_then_a_majority_are_lost() {
     let symptom = zone.quotes("does not survive the loss of zone");
     shell.until(&zone.commands(), |_, said| said.contains(symptom));
 
+    let secured = configuration(&shell);
     let mut disk = runbook("disk-lost");
     shell.until(&disk.commands(), |is_done, said| is_done && said.contains("down"));
     let parent = stores[2].place().display().to_string();
     shell.run(&without_root(&disk.commands()).replace("/var/lib/kontiki-store", &parent));
-    let configuration = format!("--zone=c --backup-to=$DESTINATION {}", flags(&stores[2]));
-    let replace = disk.commands().replace(" ID", " 3").replace("--config-file /etc/kontiki/store.yaml", &configuration);
+    let configuration = format!("--zone=c {secured} {}", flags(&stores[2]));
+    let replace = disk
+        .commands()
+        .replace("ADDRESS", &stores[0].address)
+        .replace(" ID", " 3")
+        .replace("--config-file /etc/kontiki/store.yaml", &configuration);
     let successor = shell.start(&replace);
-    until_voters(&client(&stores, None), &[1, 2, 4]).await;
+    until_voters(&client(&stores, administrator(&shell)), &[1, 2, 4]).await;
     shell.until(&disk.commands(), |is_healthy, _| is_healthy);
     let recovered = zone.quotes("survives the loss of any one zone");
     shell.until(&zone.commands(), |_, said| said.contains(recovered));
@@ -88,15 +125,14 @@ async fn a_zone_a_disk_and_then_a_majority_are_lost() {
     shell.until(&quorum.commands(), |is_saved, _| is_saved);
     let verification = quorum.commands();
     shell.until(&verification, |is_healthy, said| !is_healthy && said.contains("only 1 serving store"));
-    let to = format!("--backup-to={}", dir.path().join("backups").display());
-    let _added = ["--zone=b", "--zone=c"].map(|zone| Store::ready(&[zone, &to, &stores[0].join()]));
+    let _added = ["--zone=b", "--zone=c"].map(|zone| Store::ready(&[zone, &secured, &stores[0].join()]));
     shell.until(&verification, |is_healthy, _| is_healthy);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn backups_fail_a_keyspace_is_damaged_and_then_everything_is_lost() {
     let dir = tempfile::tempdir().unwrap();
-    let (stores, mut shell) = start(dir.path()).await;
+    let (stores, shell) = start(dir.path()).await;
     shell.run("kontiki ranges keyspace create shop; kontiki ranges put order paid --txn --keyspace shop");
     shell.until("kontiki ranges backups list --from $DESTINATION", |has_one, _| has_one);
 
@@ -112,7 +148,7 @@ async fn backups_fail_a_keyspace_is_damaged_and_then_everything_is_lost() {
     shell.run(&failing.commands());
     assert!(shell.run(&failing.commands()).contains(failing.quotes("all intact")));
 
-    let before = client(&stores, None).timestamp().await.unwrap().to_string();
+    let before = client(&stores, administrator(&shell)).timestamp().await.unwrap().to_string();
     shell.run("kontiki ranges delete order --txn --keyspace shop");
     let mut deletion = runbook("accidental-deletion");
     assert!(shell.run(&deletion.commands()).contains("delete\torder"));
@@ -122,8 +158,9 @@ async fn backups_fail_a_keyspace_is_damaged_and_then_everything_is_lost() {
     assert_eq!(shell.run(&deletion.commands()), "paid\n");
 
     drop(stores);
-    let new = Store::ready(&[]);
-    shell.variables.push(("KONTIKI_ENDPOINTS", new.address.clone()));
+    let new = [Store::ready(&[&configuration(&shell)])];
+    connect(&shell, &new);
+    shell.until("kontiki backup now", |is_saved, _| is_saved);
     let mut restore = Section::under("sharded/restore.md", "Restore a whole cluster");
     shell.run(&restore.commands());
     shell.run(&restore.commands());
@@ -135,8 +172,8 @@ async fn backups_fail_a_keyspace_is_damaged_and_then_everything_is_lost() {
 async fn a_store_is_down_comes_back_damaged_and_is_then_full() {
     let dir = tempfile::tempdir().unwrap();
     let (mut stores, shell) = start(dir.path()).await;
-    let to = format!("--backup-to={}", dir.path().join("backups").display());
-    let raw = client(&stores, None).raw(Space::Plain);
+    let secured = configuration(&shell);
+    let raw = client(&stores, administrator(&shell)).raw(Space::Plain);
     let mut random = kontiki_world::Random::new(1);
     let value: Vec<u8> = (0..20_000).flat_map(|_| random.next_u64().to_le_bytes()).collect();
     raw.put("large", &value).await.unwrap();
@@ -160,7 +197,7 @@ async fn a_store_is_down_comes_back_damaged_and_is_then_full() {
     let mut bytes = std::fs::read(&largest).unwrap();
     bytes[value.len() / 2] ^= 1;
     std::fs::write(&largest, bytes).unwrap();
-    stores[2].start(&["--zone=c", &to]);
+    stores[2].start(&["--zone=c", &secured]);
     stores[2].until_ready();
     let mut corruption = runbook("data-corruption");
     let symptom = corruption.quotes("found a corrupt data block");
@@ -176,7 +213,7 @@ async fn a_store_is_down_comes_back_damaged_and_is_then_full() {
 
     let mut full = runbook("store-full");
     stores[2].end(Signal::TERM);
-    stores[2].start(&["--zone=c", &to, &format!("{}=64KiB", full.quotes("--quota-bytes"))]);
+    stores[2].start(&["--zone=c", &secured, &format!("{}=64KiB", full.quotes("--quota-bytes"))]);
     let error = full.quotes("store 3 is full");
     shell.until("kontiki ranges put more 1", |is_done, said| !is_done && said.contains(error));
     let finding = full.quotes("Store 3 is over its quota");
@@ -191,37 +228,32 @@ async fn a_store_is_down_comes_back_damaged_and_is_then_full() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_hot_key_is_found_by_halving_its_range() {
+async fn a_hot_key_is_found_and_split_off() {
     let dir = tempfile::tempdir().unwrap();
-    let stores = [Store::ready(&[])];
-    let mut shell = Shell::new(dir.path());
-    shell.variables.push(("KONTIKI_ENDPOINTS", stores[0].address.clone()));
-    let raw = client(&stores, None).raw(Space::Plain);
+    let (stores, shell) = start_one(dir.path());
+    let raw = client(&stores, administrator(&shell)).raw(Space::Plain);
     let load = tokio::spawn(async move {
         loop {
             drop(raw.get("hot").await);
         }
     });
     let mut page = runbook("hot-range");
-    shell.run(&page.commands());
+    shell.until(&page.commands(), |_, said| said.contains(" hot "));
     shell.run(&page.commands().replace("KEY", "h i"));
-    shell.until(&format!("{} -w json", page.commands()), |_, said| {
+    shell.until(&format!("{} -w json", page.quotes("kontiki ranges list")), |_, said| {
         let list: serde_json::Value = serde_json::from_str(said).unwrap();
         let ranges = list["ranges"].as_array().unwrap();
         let hottest = ranges.iter().max_by_key(|range| range["requests_per_second"].as_u64()).unwrap();
         hottest["start"]["hex"] == "68" && hottest["end"]["hex"] == "69"
     });
-    shell.run(&page.commands());
     load.abort();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_is_stuck() {
     let dir = tempfile::tempdir().unwrap();
-    let stores = [Store::ready(&[])];
-    let mut shell = Shell::new(dir.path());
-    let client = client(&stores, None).with_lock_ttl(std::time::Duration::from_secs(600));
-    shell.variables.push(("KONTIKI_ENDPOINTS", stores[0].address.clone()));
+    let (stores, shell) = start_one(dir.path());
+    let client = client(&stores, administrator(&shell)).with_lock_ttl(std::time::Duration::from_secs(600));
     let mut stuck = client.begin(TxnOptions { pessimistic: true, ..TxnOptions::default() }).await.unwrap();
     stuck.put("key", "stuck").await.unwrap();
     let transaction = stuck.start().to_string();

@@ -159,8 +159,7 @@ fn accidental_deletion() {
     let deletion = response["Events"].as_array().unwrap().iter().find(|event| event["type"] == 1).unwrap();
     let revision = (deletion["kv"]["mod_revision"].as_u64().unwrap() - 1).to_string();
     let write_back = drill.data_commands(&mut page);
-    let member = drill.client_urls[0].clone();
-    drill.on(0, &write_back, &[("PREFIX", "app/"), ("SOURCE", &member), ("REVISION", &revision)]);
+    drill.on(0, &write_back, &[("PREFIX", "app/"), ("REVISION", &revision)]);
     assert_eq!(drill.shell.run(&all), expected);
 
     // The same again, but the history is compacted before anybody notices.
@@ -171,7 +170,7 @@ fn accidental_deletion() {
     drop(page.commands()); // these are for the default tenant
     drill.on(0, &page.commands(), &[("TIME", &time)]);
     let from_rescue = write_back.replacen("--tenant shop", page.quotes("--tenant rescue"), 1);
-    drill.on(0, &from_rescue, &[("PREFIX", "app/"), ("SOURCE", &member), ("REVISION", "0")]);
+    drill.on(0, &from_rescue, &[("PREFIX", "app/"), ("REVISION", "0")]);
     assert_eq!(drill.shell.run(&all), expected);
     drill.shell.run(page.quotes("kontiki tenant delete rescue --keep 0s"));
     assert_eq!(drill.shell.run("kontiki ctl get '' --prefix"), "", "the default tenant stays empty");
@@ -181,7 +180,7 @@ fn accidental_deletion() {
 fn backup_failing() {
     let mut page = Section::page("etcd/runbooks/backup-failing.md");
     let destination = "/var/backups/kontiki";
-    let mut drill = Drill::prepare(1, "http", &format!("backup-to: {destination}\nbackup-interval: 1s"));
+    let mut drill = Drill::prepare(1, &format!("backup-to: {destination}\nbackup-interval: 1s"));
     // A file in the path makes every backup of a tenant fail, and none of the default tenant.
     let obstacle = drill.path(0, "/var/backups/kontiki/tenants");
     std::fs::write(&obstacle, "").unwrap();

@@ -2,7 +2,7 @@
 
 use rustix::process::Signal;
 
-use super::{start, without_root};
+use super::{administrator, start, without_root};
 use crate::runbooks::page::Section;
 use crate::runbooks::shell::Shell;
 use crate::stores::cluster::{Store, client, status, until_voters};
@@ -13,11 +13,11 @@ async fn a_store_keeps_its_id_and_its_data_in_a_moved_directory() {
     let dir = tempfile::tempdir().unwrap();
     let (mut stores, shell) = start(dir.path()).await;
     let configuration = format!(
-        "data-dir: {}\nlisten: {}\npeer-listen: {}\nzone: c\nbackup-to: {}\n",
+        "data-dir: {}\nlisten: {}\npeer-listen: {}\nzone: c\n{}",
         stores[2].data_dir().display(),
         stores[2].address,
         stores[2].peer_address,
-        dir.path().join("backups").display()
+        shell.run("cat common.yaml")
     );
     std::fs::write(shell.home.join("store.yaml"), configuration).unwrap();
     shell.run("kontiki ranges put greeting hello");
@@ -42,7 +42,7 @@ async fn a_store_keeps_its_id_and_its_data_in_a_moved_directory() {
     shell.until(&next_step(), |is_healthy, said| is_healthy && said.contains("3 of 3 stores up"));
     shell.run(&next_step());
     assert!(!stores[2].data_dir().exists());
-    until_voters(&client(&stores, None), &[1, 2, 3]).await;
+    until_voters(&client(&stores, administrator(&shell)), &[1, 2, 3]).await;
 
     // Without the first store, there is a quorum only if the moved store takes part.
     stores[0].end(Signal::TERM);

@@ -36,7 +36,8 @@ pub async fn run(command: &Command, connection: &Connection) -> Result<Answer, F
                 return Err(Failure::arguments("--replace needs --time or --backup").advising(Some(advice)));
             }
             let moment = Moment { backup: moment.backup.map(Timestamp), time: moment.time };
-            let mut chosen = source::choose(source, moment, connection).await?;
+            let extent = if keyspace.keyspace.is_some() { source::Extent::Keyspace } else { source::Extent::Cluster };
+            let mut chosen = source::choose(source, extent, moment, connection).await?;
             source::warn_of_ambiguity(&chosen.repository).await;
             let cluster = Cluster::open(connection).await?;
             let target = cluster.as_target(Overrides {
@@ -48,7 +49,7 @@ pub async fn run(command: &Command, connection: &Connection) -> Result<Answer, F
             }
             let unfinished = target.unfinished(chosen.repository.cluster).await;
             if let Some(begun) = unfinished.map_err(restore_failed)?.filter(|_| moment == Moment::default()) {
-                chosen = source::choose(source, begun, connection).await?;
+                chosen = source::choose(source, extent, begun, connection).await?;
             }
             restore::cluster(&cluster, &target, &chosen).await
         }

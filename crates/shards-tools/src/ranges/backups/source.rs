@@ -61,9 +61,26 @@ pub async fn survey(args: &SourceArgs, connection: &Connection) -> Result<Vec<Ca
     Ok(found)
 }
 
+/// What a restore replaces.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Extent {
+    Keyspace,
+    Cluster,
+}
+
 /// Chooses the files that lead to a moment.
-pub async fn choose(args: &SourceArgs, moment: Moment, connection: &Connection) -> Result<Chosen, Failure> {
+pub async fn choose(
+    args: &SourceArgs,
+    extent: Extent,
+    moment: Moment,
+    connection: &Connection,
+) -> Result<Chosen, Failure> {
     let mut found = survey(args, connection).await?;
+    if extent == Extent::Cluster && !is_one_cluster(&found) {
+        // The new cluster usually has the old one's configuration, so its own empty backups are there too.
+        let target = Cluster::open(connection).await?.status.cluster;
+        found.retain(|catalog| catalog.repository.cluster != target);
+    }
     let has_backup = |catalog: &Catalog| catalog.backups.iter().any(|backup| Some(backup.at) == moment.backup);
     if found.iter().any(has_backup) && is_one_cluster(&found) {
         found.retain(has_backup);
