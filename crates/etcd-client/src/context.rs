@@ -347,7 +347,7 @@ impl Context {
         let (address, path) = (Address::parse(endpoint)?, self.settings.path_prefix() + request.path);
         let request = Request { path: &path, ..request };
         let tls = self.tls.for_address(&address)?.map(|_| self.tls.files());
-        request.send_with(&address, tls, self.settings.local_token().as_deref(), body).await
+        request.send_with(&address, tls, self.settings.local_token(endpoint).as_deref(), body).await
     }
 
     /// Connects to this endpoint only. An error is the reason as text.
@@ -392,7 +392,7 @@ impl Context {
         let limits =
             Limits { send: at_most(self.settings.max_request_bytes), receive: at_most(self.settings.max_recv_bytes) };
         let connection = Connection::over(channel, limits, names, endpoint).below(&self.settings.path_prefix());
-        let connection = connection.with_local_token(self.settings.local_token());
+        let connection = connection.with_local_token(self.settings.local_token(endpoint));
         match connection.identify().await {
             Ok(Server::Member) => Ok(connection),
             Ok(Server::ShardedStore) if self.takes_either_store => Ok(connection),

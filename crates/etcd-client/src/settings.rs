@@ -146,8 +146,10 @@ pub fn tenant(text: &str) -> Result<String, String> {
 
 impl Settings {
     /// Only root and the member's own user can read it. It is read for each connection, because it changes at a restart.
-    pub(crate) fn local_token(&self) -> Option<String> {
-        let token = std::fs::read_to_string(self.local_token_file.as_ref()?).ok()?;
+    pub(crate) fn local_token(&self, endpoint: &str) -> Option<String> {
+        // Some commands go on to the other members.
+        let file = self.local_token_file.as_ref().filter(|_| self.endpoints.iter().any(|own| own == endpoint))?;
+        let token = std::fs::read_to_string(file).ok()?;
         token.bytes().all(|byte| byte.is_ascii_hexdigit()).then_some(token)
     }
 

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use kontiki_cli::Failure;
+use kontiki_etcd_client::settings::Settings as ClientSettings;
 use kontiki_etcd_member::config::data_dir_of;
 use kontiki_etcd_member::flags::Settings;
 use kontiki_etcd_member::local_token;
@@ -24,7 +25,12 @@ pub fn connection(path: &str) -> Result<Vec<(&'static str, String)>, Failure> {
     Ok(flags)
 }
 
-pub(crate) fn local_token_file(file: &Settings) -> PathBuf {
+/// For a client that is about to connect to this member. The token would override a certificate that the user has chosen.
+pub(crate) fn use_local_token(client: &mut ClientSettings, file: &Settings) {
+    client.local_token_file = client.tls.cert.is_none().then(|| local_token_file(file));
+}
+
+fn local_token_file(file: &Settings) -> PathBuf {
     local_token::path(&data_dir_of(file))
 }
 

@@ -12,6 +12,8 @@ use kontiki_cli::Failure;
 use kontiki_etcd_tools::member_file;
 use kontiki_setup::Store;
 use kontiki_setup::profile::Profile;
+use kontiki_shards_tools::ranges;
+use kontiki_shards_tools::store::is_its_file;
 
 pub const VARIABLE: &str = "KONTIKI_PROFILE";
 
@@ -140,7 +142,8 @@ fn chosen_profile(line: &Line<'_>) -> Result<Option<Profile>, Failure> {
         if !MEMBER_FILE_COMMANDS.contains(&names[0]) {
             return Ok(None);
         }
-        let flags = member_file::connection(&path.to_string_lossy())?;
+        let path = path.to_string_lossy();
+        let flags = if is_its_file(&path) { ranges::connection_in(&path)? } else { member_file::connection(&path)? };
         let values = flags.into_iter().map(|(flag, value)| (flag, value.into())).collect();
         return Ok(Some(Profile { store: None, values }));
     }
@@ -154,9 +157,11 @@ fn flags_of<'p>(profile: &'p Profile, line: &Line<'_>) -> Vec<(&'static str, &'p
     let is_transfer = TRANSFER_COMMANDS.contains(&names[0]);
     let [endpoints, cacert, cert, key] =
         if is_transfer { ["to", "to-cacert", "to-cert", "to-key"] } else { ["endpoints", "cacert", "cert", "key"] };
-    let mut keys = vec![("endpoints", endpoints), ("cacert", cacert), ("local-token-file", "local-token-file")];
+    let mut keys = vec![("endpoints", endpoints), ("cacert", cacert)];
     if line.typed(cert).is_none() && line.typed(key).is_none() {
         keys.extend([("cert", cert), ("key", key)]);
+        // The token would override a typed certificate, and must not go to another member.
+        keys.extend(line.typed(endpoints).is_none().then_some(("local-token-file", "local-token-file")));
     }
     let destination = match names[..] {
         ["backup", "now"] => Some("to"),
@@ -176,7 +181,14 @@ fn flags_of<'p>(profile: &'p Profile, line: &Line<'_>) -> Vec<(&'static str, &'p
     let is_for_sharded_doctor =
         names == ["doctor"] && profile.store == Some(Store::Sharded) && !names_other_cluster(profile, line);
     let store = is_for_sharded_doctor.then_some(("store", OsStr::new("sharded")));
-    keys.into_iter().filter_map(|(key, flag)| Some((flag, profile.get(key)?))).chain(store).collect()
+    let value = |key: &str| match profile.get(key)? {
+        // A snapshot is requested from one member.
+        all if key == "endpoints" && names.ends_with(&["snapshot", "save"]) => {
+            all.to_str()?.split(',').next().map(OsStr::new)
+        }
+        value => Some(value),
+    };
+    keys.into_iter().filter_map(|(key, flag)| Some((flag, value(key)?))).chain(store).collect()
 }
 
 /// Whether an endpoint was typed that the profile lacks. That cluster must neither get this one's data nor write among its backups.
@@ -207,6 +219,33 @@ mod tests {
         let words = expand(words, &crate::command_line()).unwrap();
         crate::command_line().try_get_matches_from(&words).unwrap();
         words[1..].join(OsStr::new(" ")).into_string().unwrap().replace(&format!(" {flag}"), "")
+    }
+
+    /// The same for a file with this text, whose flag is `flag`.
+    fn expanded_with(flag: &str, text: &str, line: &str) -> String {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, text).unwrap();
+        let line = format!("kontiki {line} --{flag}={}", file.path().display());
+        let words = expand(line.split(' ').map(Into::into).collect(), &crate::command_line()).unwrap();
+        words.join(OsStr::new(" ")).into_string().unwrap()
+    }
+
+    #[test]
+    fn the_local_token_is_used_only_with_the_members_own_endpoint_and_certificate() {
+        let has_token = |line| expanded_with("config-file", "data-dir: /d\n", line).contains("=/d/member/local-token");
+        assert!(has_token("ctl get a"));
+        assert!(!has_token("ctl get a --cert c --key k") && !has_token("ctl get a --endpoints x:1"));
+    }
+
+    #[test]
+    fn top_reads_the_file_of_a_sharded_store() {
+        assert!(expanded_with("config-file", "listen: s:1\npeer-listen: s:2\n", "top").contains("--endpoints=s:1 "));
+    }
+
+    #[test]
+    fn a_snapshot_is_requested_from_the_first_endpoint_of_a_profile() {
+        let line = expanded_with("profile", "store: etcd\nendpoints: a:1,b:1\n", "snapshot save file");
+        assert!(line.contains("--endpoints=a:1") && !line.contains("b:1"), "{line}");
     }
 
     #[test]

@@ -38,7 +38,7 @@ impl LocalToken {
         LocalToken(Sha256::digest(token).into())
     }
 
-    /// A wrong token is ignored, because a command sends its own member's token to the other members too.
+    /// A wrong token is ignored, because the file may be left over from an earlier process.
     pub(crate) fn is_presented(&self, arrival: &Arrival, headers: &HeaderMap) -> bool {
         arrival.is_local && headers.get("kontiki-local-token").is_some_and(|token| Sha256::digest(token)[..] == self.0)
     }

@@ -303,8 +303,8 @@ impl Saved {
 fn reach_member(settings: &mut Settings, file: &kontiki_etcd_member::flags::Settings) {
     if let Some(url) = member_file::client_urls(file).first().filter(|_| settings.endpoints == ["127.0.0.1:2379"]) {
         settings.endpoints = vec![url.clone()];
+        member_file::use_local_token(settings, file);
     }
-    settings.local_token_file = Some(member_file::local_token_file(file));
     if !settings.endpoints.iter().all(|endpoint| endpoint.starts_with("https://")) {
         return;
     }

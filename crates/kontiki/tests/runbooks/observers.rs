@@ -84,6 +84,13 @@ fn the_audit_log_and_top_name_the_client_in_the_sharded_store() {
     assert_eq!(record(&cluster, "RawPut", "PermissionDenied")["keys"], json!([{ "op": "put", "key": "greeting" }]));
     assert_eq!(record(&cluster, "CreateKeyspace", "OK")["arguments"], json!({ "name": "shop" }));
     cluster.run("grep PutSetting audit-m? | grep shop");
+    assert_eq!(record(&cluster, "BackupNow", "OK")["certificate"], "admin");
+    let relay = Relay::start(&cluster);
+    relay.request("POST", "/SECRET/pd/api/v2/keyspaces", r#"{"name":"bank","config":{"password":"secret-word"}}"#);
+    assert_eq!(
+        record(&cluster, "POST /pd/api/v2/keyspaces", "InvalidArgument")["arguments"],
+        json!({ "name": "bank" })
+    );
     cluster.shell.refused("grep -e secret- -e unlisted audit-m?");
 
     let _load =

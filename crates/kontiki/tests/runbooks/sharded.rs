@@ -74,10 +74,11 @@ async fn start(dir: &std::path::Path) -> ([Store; 3], Shell) {
     (stores, shell)
 }
 
-/// The same with one store.
+/// The same with one store, which has an audit log.
 fn start_one(dir: &std::path::Path) -> ([Store; 1], Shell) {
     let shell = init(dir);
-    let stores = [Store::ready(&[&configuration(&shell)])];
+    let audit = format!("--audit-log-file={}", shell.home.join("audit.log").display());
+    let stores = [Store::ready(&[&configuration(&shell), &audit])];
     connect(&shell, &stores);
     (stores, shell)
 }
@@ -166,6 +167,13 @@ async fn backups_fail_a_keyspace_is_damaged_and_then_everything_is_lost() {
     shell.run(&restore.commands());
     shell.until(&restore.commands(), |is_healthy, _| is_healthy);
     assert_eq!(shell.run("kontiki ranges get later --txn"), "1\n");
+
+    // The destination now has two clusters. For a time in its own life, the new one means its own backups.
+    shell.run("kontiki ranges put order shipped --txn --keyspace shop");
+    shell.until("kontiki backup now", |is_saved, _| is_saved);
+    let time = client(&new, administrator(&shell)).timestamp().await.unwrap();
+    shell.until(&format!("kontiki backup restore --keyspace shop --into again --time {time}"), |is_done, _| is_done);
+    assert_eq!(shell.run("kontiki ranges get order --txn --keyspace again"), "shipped\n");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -265,4 +273,6 @@ async fn a_transaction_is_stuck() {
     assert!(shell.run(&page.commands()).contains(page.quotes("Nothing is locked.")));
     shell.run("kontiki ranges put key free --txn");
     assert!(stuck.commit().await.is_err());
+    let find = format!("grep {transaction} audit.log");
+    shell.until(&find, |_, found| found.contains(r#""op":"rollback","key":"key""#) && found.contains(r#""admin""#));
 }

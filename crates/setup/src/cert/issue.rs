@@ -12,7 +12,8 @@ use crate::lifetime::Lifetime;
 use crate::member::{Member, NAME_BYTES_MAX, parse_name};
 use crate::{files, instructions};
 
-const OCCUPIED: &str = "extend its certificate with `kontiki cert renew`, or delete the directory to get a new key";
+const OCCUPIED: &str =
+    "extend its certificate with `kontiki cert renew`, or, if it was revoked, delete the directory to get a new one";
 
 #[derive(Subcommand, Debug)]
 pub enum IssueCommand {

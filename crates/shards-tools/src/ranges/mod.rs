@@ -111,3 +111,21 @@ async fn answer(args: &RangesArgs) -> Result<Answer, Failure> {
         Command::Export { to, copy } => copy::run(Direction::Export, to, copy, &args.connection).await,
     }
 }
+
+/// The endpoints and the certificates in a store's configuration file, by the names of the clients' flags.
+pub fn connection_in(path: &str) -> Result<Vec<(&'static str, String)>, kontiki_cli::Failure> {
+    let file = crate::store::read_file(path).map_err(kontiki_cli::Failure::arguments)?;
+    let connection = args::Connection {
+        endpoints: Vec::new(),
+        config_file: Some(std::sync::Arc::new(file)),
+        cacert: None,
+        cert: None,
+        key_file: None,
+        command_timeout: std::time::Duration::ZERO,
+        write_out: kontiki_cli::output::Form::Simple,
+    };
+    let tls = connection.tls_files();
+    let files = [("cacert", tls.ca_file), ("cert", tls.cert_file), ("key", tls.key_file)];
+    let files = files.into_iter().filter_map(|(flag, path)| Some((flag, path?.display().to_string())));
+    Ok(files.chain([("endpoints", connection.addresses().join(","))]).collect())
+}

@@ -192,7 +192,7 @@ impl Session<'_> {
         let audited = Audited::extended(self, &request);
         let result = self.carry_out_extended(request).await;
         if let Some(audited) = audited {
-            audited.finish_with(&result);
+            audited.finish_with(self.may(Right::Steer), &result);
         }
         result
     }

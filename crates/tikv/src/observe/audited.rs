@@ -2,12 +2,11 @@
 
 use kontiki_rpc_server::observe::{AuditLog, Entry};
 use kontiki_shards::{Error, ExtendedRequest, Request, Response, Span};
-use kontiki_txn::Reply;
-use tonic::Code;
+use kontiki_txn::{Reply, Status as TxnStatus};
+use tonic::{Code, Status};
 
 use super::subject::Subject;
 use crate::access::{Caller, Denied, Session};
-use crate::method::Method;
 use crate::shared::Server;
 
 /// It is written when it is dropped, because a write may take effect although its client has gone away.
@@ -32,32 +31,26 @@ impl<'s> Audited<'s> {
     }
 
     pub(crate) fn extended(session: &'s Session<'_>, request: &ExtendedRequest) -> Option<Box<Self>> {
-        Audited::begin(session, session.caller(), || {
-            let ExtendedRequest::ChangeKeyspace(id, change, _) = request else { return None };
-            let name = session.store.keyspace_name(*id).unwrap_or_else(|| id.to_string());
-            Some(Subject::administration("ChangeKeyspace", vec![("name", name), ("change", format!("{change:?}"))]))
-        })
+        Audited::begin(session, session.caller(), || Subject::of_extended(session, request))
     }
 
     pub(crate) fn destruction(session: &'s Session<'_>, span: &Span) -> Option<Box<Self>> {
         Audited::begin(session, session.caller(), || Some(Subject::destruction(session, "UnsafeDestroyRange", span)))
     }
 
-    /// For the methods that make their changes with the store's own client, and not through [`Session::call`].
-    pub(crate) fn method(session: &'s Session<'_>, method: Method) -> Option<Box<Self>> {
-        let is_change = matches!(
-            method,
-            Method::KvGC
-                | Method::SplitRegions
-                | Method::UpdateGCSafePoint
-                | Method::UpdateServiceGCSafePoint
-                | Method::AdvanceTxnSafePoint
-                | Method::AdvanceGCSafePoint
-                | Method::SetGCBarrier
-                | Method::DeleteGCBarrier
-        );
-        let subject = || is_change.then(|| Subject::administration(method.names().1, Vec::new()));
-        Audited::begin(session, session.caller(), subject)
+    /// Records `work` that makes its changes with the store's own rights, and not through [`Session::call`].
+    pub(crate) async fn around<T>(
+        session: &Session<'_>,
+        method: &str,
+        arguments: Vec<(&'static str, String)>,
+        work: impl Future<Output = Result<T, Status>>,
+    ) -> Result<T, Status> {
+        let audited = Audited::administration(session, session.caller(), method, arguments);
+        let result = work.await;
+        if let Some(audited) = audited {
+            audited.finish(result.as_ref().map_or_else(Status::code, |_| Code::Ok));
+        }
+        result
     }
 
     pub(crate) fn administration(
@@ -73,8 +66,13 @@ impl<'s> Audited<'s> {
         self.result = Some(code);
     }
 
-    pub(crate) fn finish_with<T>(mut self: Box<Self>, result: &Result<T, Error>) {
-        self.result = Some(result.as_ref().map_or_else(code_of, |_| Code::Ok));
+    /// The store's errors have no kind for a missing permission.
+    pub(crate) fn finish_with<T>(self: Box<Self>, is_permitted: bool, result: &Result<T, Error>) {
+        self.finish(match result {
+            Ok(_) => Code::Ok,
+            Err(_) if !is_permitted => Code::PermissionDenied,
+            Err(error) => code_of(error),
+        });
     }
 
     pub(crate) fn finish_request(mut self: Box<Self>, result: &Result<Result<Response, Error>, Denied>) {
@@ -88,6 +86,10 @@ impl<'s> Audited<'s> {
                 | Error::StoreNotMatch { .. },
             )) => None,
             Ok(Err(error)) => Some(code_of(error)),
+            // Every reader that meets a lock asks for the status. Only a rollback is worth a record.
+            Ok(Ok(Response::Txn(Reply::Status(status)))) => {
+                matches!(status, TxnStatus::Expired | TxnStatus::ExpiredPessimistic).then_some(Code::Ok)
+            }
             Ok(Ok(Response::Txn(Reply::Refused(_)) | Response::Swapped { done: false, .. })) => Some(Code::Aborted),
             Ok(Ok(_)) => Some(Code::Ok),
         };

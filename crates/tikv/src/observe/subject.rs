@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 use kontiki_rpc_server::observe::{Change, Kind};
-use kontiki_shards::{Backup, Operation, Placement, Raw, Request, Scope, Span, Steer};
+use kontiki_shards::backup::Order;
+use kontiki_shards::{Backup, ExtendedRequest, Operation, Placement, Policy, Raw, Request, Scope, Span, Steer};
 use kontiki_txn::{MutationKind, Timestamp, Write};
 
 use super::{Key, PREFIX_BYTES, letter_of};
@@ -33,6 +34,36 @@ impl Subject {
         self
     }
 
+    /// Names the transactions that are ended, and how. Most requests end only one.
+    fn with_fates(mut self, fates: &[(Timestamp, Option<Timestamp>)]) -> Subject {
+        let starts: Vec<String> = fates.iter().map(|(start, _)| start.to_string()).collect();
+        let commit = |(_, commit): &(_, Option<Timestamp>)| commit.map_or("none".to_owned(), |at| at.to_string());
+        self.arguments.push(("start", starts.join(",")));
+        if fates.iter().any(|(_, commit)| commit.is_some()) {
+            self.arguments.push(("commit", fates.iter().map(commit).collect::<Vec<_>>().join(",")));
+        }
+        self
+    }
+
+    pub(super) fn of_extended(server: &Server, request: &ExtendedRequest) -> Option<Subject> {
+        match request {
+            ExtendedRequest::ChangeKeyspace(id, change, _) => {
+                let name = server.store.keyspace_name(*id).unwrap_or_else(|| id.to_string());
+                Some(Subject::administration("ChangeKeyspace", vec![("name", name), ("change", format!("{change:?}"))]))
+            }
+            ExtendedRequest::Backup(order) => {
+                // The other orders are the steps with which the stores carry out a backup.
+                let Ok(Order::Now { keep, .. }) = Order::decode(order) else { return None };
+                Some(Subject::administration("BackupNow", Vec::from_iter(keep.map(|keep| ("keep", keep.to_string())))))
+            }
+            ExtendedRequest::Changes(_) | ExtendedRequest::Confirm(_) | ExtendedRequest::SupportsKeyspaceChanges => {
+                None
+            }
+            // A kind that is added later is recorded until it is listed here.
+            _ => Some(Subject::administration("Call", Vec::new())),
+        }
+    }
+
     pub(super) fn destruction(server: &Server, method: &str, span: &Span) -> Subject {
         Subject::of_keys(method, deletions(server, TXN, span))
     }
@@ -49,7 +80,8 @@ impl Subject {
                     Operation::Split(_) => Some(of_range("SplitRegion")),
                     Operation::Merge => Some(of_range("Merge")),
                     Operation::Ingest(_) => Some(of_range("Ingest")),
-                    Operation::Read(_) | Operation::ResolveAll(_) | Operation::ReleaseAll { .. } => None,
+                    Operation::ResolveAll(fates) => Some(of_range("KvResolveLock").with_fates(fates)),
+                    Operation::Read(_) | Operation::ReleaseAll { .. } => None,
                 }
             }
             Request::Placement(placement) => of_placement(placement),
@@ -99,6 +131,9 @@ fn of_raw(server: &Server, letter: Option<u8>, raw: &Raw) -> Option<Subject> {
 
 fn of_write(server: &Server, write: &Write) -> Option<Subject> {
     let all = |keys: &[Bytes], kind: Kind| keys.iter().map(|key| change(server, TXN, key, kind.clone())).collect();
+    let rollback = |method, key, start| {
+        Subject::of_keys(method, vec![change(server, TXN, key, Kind::Rollback)]).with("start", start)
+    };
     match write {
         Write::Prewrite(prewrite) => {
             let changes = prewrite.mutations.iter().filter_map(|mutation| {
@@ -117,14 +152,18 @@ fn of_write(server: &Server, write: &Write) -> Option<Subject> {
         Write::Rollback { keys, start } => {
             Some(Subject::of_keys("KvBatchRollback", all(keys, Kind::Rollback)).with("start", *start))
         }
-        // These concern only locks and old versions. No value changes without a prewrite.
-        Write::Cleanup { .. }
-        | Write::Acquire(_)
+        // With these, a client ends the transaction of another.
+        Write::Resolve { keys, fates } => {
+            let kind = if fates.iter().any(|(_, commit)| commit.is_some()) { Kind::Commit } else { Kind::Rollback };
+            Some(Subject::of_keys("KvResolveLock", all(keys, kind)).with_fates(fates))
+        }
+        Write::Cleanup { key, start, .. } => Some(rollback("KvCleanup", key, *start)),
+        Write::CheckStatus(check) => Some(rollback("KvCheckTxnStatus", &check.primary, check.start)),
+        // These concern only locks and old versions.
+        Write::Acquire(_)
         | Write::Release { .. }
         | Write::Heartbeat { .. }
-        | Write::CheckStatus(_)
         | Write::CheckSecondaries { .. }
-        | Write::Resolve { .. }
         | Write::CollectGarbage { .. } => None,
     }
 }
@@ -133,7 +172,11 @@ fn of_write(server: &Server, write: &Write) -> Option<Subject> {
 fn of_placement(request: &Placement) -> Option<Subject> {
     let text = |key: &Bytes| key.escape_ascii().to_string();
     match request {
-        Placement::PutSetting(key, _) => Some(Subject::administration("PutSetting", vec![("key", text(key))])),
+        Placement::PutSetting(key, value) => {
+            // The policy has quotas and periods. Other settings have the values of clients.
+            let setting = Policy::span().contains(key).then(|| ("setting", text(value)));
+            Some(Subject::administration("PutSetting", [("key", text(key))].into_iter().chain(setting).collect()))
+        }
         Placement::DeleteSettings(span) => {
             let arguments = vec![("key", text(&span.start)), ("range_end", text(&span.end))];
             Some(Subject::administration("DeleteSettings", arguments))

@@ -112,18 +112,9 @@ async fn dispatch(server: &Session<'_>, method: Method, bytes: Bytes) -> Result<
         Method::KvDeleteRange => range_call::<pb::DeleteRangeRequest>,
         Method::SplitRegion => range_call::<pb::SplitRegionRequest>,
         // These are rare, and their futures are large.
-        _ => return Box::pin(audit_rare(server, method, bytes)).await.map(|frame| Outcome { frame, failed: false }),
+        _ => return Box::pin(dispatch_rare(server, method, bytes)).await.map(|frame| Outcome { frame, failed: false }),
     };
     at_range(server, decode_call(bytes.clone())?, bytes).await
-}
-
-async fn audit_rare(server: &Session<'_>, method: Method, bytes: Bytes) -> Result<Frame, Status> {
-    let audited = Audited::method(server, method);
-    let result = dispatch_rare(server, method, bytes).await;
-    if let Some(audited) = audited {
-        audited.finish(result.as_ref().map_or_else(Status::code, |_| tonic::Code::Ok));
-    }
-    result
 }
 
 async fn dispatch_rare(server: &Session<'_>, method: Method, bytes: Bytes) -> Result<Frame, Status> {
@@ -229,7 +220,7 @@ async fn rescue(server: &Server, caller: &Caller, step: Step) -> Result<(), Erro
     let audited = Audited::administration(server, caller, "Recover", vec![("step", format!("{step:?}"))]);
     let result = server.store.rescue(step).await;
     if let Some(audited) = audited {
-        audited.finish_with(&result);
+        audited.finish_with(true, &result);
     }
     result
 }

@@ -25,7 +25,7 @@ use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode};
 use kontiki_rpc_server::metrics::CONTENT_TYPE as METRICS_TYPE;
 use kontiki_shards::{Placement, Request as StoreRequest, Right, Scope};
-use serde_json::json;
+use serde_json::{Value, json};
 use tonic::Code;
 
 use crate::access::{Caller, Denied};
@@ -59,14 +59,20 @@ pub(crate) async fn respond(server: &Server, caller: &Caller, request: Request<B
     response
 }
 
-/// The body of a request for another path could be anything, including a value or a password.
+/// A body could contain anything, including a password, so only the fields that name the subject are recorded.
 fn audit<'s>(server: &'s Server, caller: &'s Caller, request: &Request<Bytes>) -> Option<Box<Audited<'s>>> {
     let path = request.uri().path();
     if is_read(request) || path != "/ui/change" && !path.starts_with("/pd/api/v2/keyspaces") {
         return None;
     }
-    let body = String::from_utf8_lossy(request.body()).into_owned();
-    Audited::administration(server, caller, &format!("{} {path}", request.method()), vec![("body", body)])
+    let body: Value = serde_json::from_slice(request.body()).unwrap_or_default();
+    let field = |name: &'static str| match &body[name] {
+        Value::String(text) => Some((name, text.clone())),
+        value @ (Value::Number(_) | Value::Bool(_)) => Some((name, value.to_string())),
+        _ => None,
+    };
+    let arguments = ["action", "range", "store", "from", "to", "on", "name", "state"].into_iter().filter_map(field);
+    Audited::administration(server, caller, &format!("{} {path}", request.method()), arguments.collect())
 }
 
 fn is_read(request: &Request<Bytes>) -> bool {

@@ -25,7 +25,7 @@ pub fn complete(client: &mut ClientSettings, config: &Settings, has_endpoints: b
     if has_endpoints {
         return;
     }
-    client.local_token_file = Some(member_file::local_token_file(config));
+    member_file::use_local_token(client, config);
     let urls = member_file::client_urls(config);
     if urls.iter().any(|url| url.starts_with("https:")) {
         let tls = &mut client.tls;

@@ -76,10 +76,19 @@ pub async fn choose(
     connection: &Connection,
 ) -> Result<Chosen, Failure> {
     let mut found = survey(args, connection).await?;
-    if extent == Extent::Cluster && !is_one_cluster(&found) {
-        // The new cluster usually has the old one's configuration, so its own empty backups are there too.
+    if !is_one_cluster(&found) {
         let target = Cluster::open(connection).await?.status.cluster;
-        found.retain(|catalog| catalog.repository.cluster != target);
+        let is_own = |catalog: &Catalog| catalog.repository.cluster == target;
+        let reaches_back = |catalog: &Catalog| moment.time.is_some_and(|time| catalog.backups[0].at <= time);
+        if extent == Extent::Cluster {
+            // The new cluster usually has the old one's configuration, so its own empty backups are there too.
+            found.retain(|catalog| !is_own(catalog));
+            if is_one_cluster(&found) {
+                eprintln!("Using the backups of cluster {}.", found[0].repository.cluster);
+            }
+        } else if found.iter().any(|catalog| is_own(catalog) && reaches_back(catalog)) {
+            found.retain(is_own);
+        }
     }
     let has_backup = |catalog: &Catalog| catalog.backups.iter().any(|backup| Some(backup.at) == moment.backup);
     if found.iter().any(has_backup) && is_one_cluster(&found) {

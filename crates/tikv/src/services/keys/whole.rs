@@ -106,7 +106,7 @@ pub(crate) async fn destroy(
     };
     let result = destroyed.await;
     if let Some(audited) = audited {
-        audited.finish_with(&result);
+        audited.finish_with(server.check(&Operation::Destroy(span)).is_ok(), &result);
     }
     let error = result.err().map(|error| error.to_string()).unwrap_or_default();
     Ok(pb::UnsafeDestroyRangeResponse { error, region_error: None })

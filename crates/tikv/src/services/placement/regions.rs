@@ -11,6 +11,7 @@ use tonic::Status;
 
 use crate::access::Session;
 use crate::convert::{leader, region};
+use crate::observe::Audited;
 use crate::services::outcome::{ask, check_bounds, mismatch, status};
 use crate::services::placement::header::{checked, failed};
 
@@ -166,6 +167,14 @@ pub(crate) async fn query(
 }
 
 pub(crate) async fn split(
+    server: &Session<'_>,
+    request: pdpb::SplitRegionsRequest,
+) -> Result<pdpb::SplitRegionsResponse, Status> {
+    let arguments = vec![("keys", request.split_keys.len().to_string())];
+    Audited::around(server, "SplitRegions", arguments, split_at_keys(server, request)).await
+}
+
+async fn split_at_keys(
     server: &Session<'_>,
     request: pdpb::SplitRegionsRequest,
 ) -> Result<pdpb::SplitRegionsResponse, Status> {

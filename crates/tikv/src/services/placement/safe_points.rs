@@ -14,6 +14,7 @@ use prost::Message as _;
 use tonic::Status;
 
 use crate::access::Session;
+use crate::observe::Audited;
 use crate::services::outcome::status;
 use crate::services::placement::header::checked;
 
@@ -60,6 +61,17 @@ pub(crate) async fn advance(
     keyspace: Option<u32>,
     wanted: Timestamp,
 ) -> Result<Timestamp, Status> {
+    let work = collect_up_to(server, keyspace, wanted);
+    Audited::around(server, "AdvanceGCSafePoint", arguments(server, keyspace, wanted), work).await
+}
+
+/// What the audit log records about a change of a safe point.
+fn arguments(server: &Session<'_>, keyspace: Option<u32>, wanted: Timestamp) -> Vec<(&'static str, String)> {
+    let name = keyspace.map(|id| ("keyspace", server.store.keyspace_name(id).unwrap_or_else(|| id.to_string())));
+    [("safe_point", wanted.to_string())].into_iter().chain(name).collect()
+}
+
+async fn collect_up_to(server: &Session<'_>, keyspace: Option<u32>, wanted: Timestamp) -> Result<Timestamp, Status> {
     let scopes = advanced_scopes(server, keyspace)?;
     let SafePoints { now, collected, .. } = least_advanced(server, scopes.clone()).await?;
     if wanted > now {
@@ -102,8 +114,13 @@ async fn set_hold(
     ttl: i64,
 ) -> Result<SafePoints, Status> {
     let hold = |scope| server.store.hold_safe_point_in(scope, service.clone(), Timestamp(wanted), ttl);
-    let scopes = without_removed(server.scopes(keyspace, Right::Read)?, &server.store.policy());
-    let states = try_join_all(scopes.into_iter().map(hold)).await.map_err(status)?;
+    let work = async {
+        let scopes = without_removed(server.scopes(keyspace, Right::Read)?, &server.store.policy());
+        try_join_all(scopes.into_iter().map(hold)).await.map_err(status)
+    };
+    let mut arguments = arguments(server, keyspace, Timestamp(wanted));
+    arguments.extend([("service", service.escape_ascii().to_string()), ("ttl", ttl.to_string())]);
+    let states = Audited::around(server, "UpdateServiceGCSafePoint", arguments, work).await?;
     Ok(states.into_iter().max_by_key(|state| state.lowest().safe_point).expect("there is a scope"))
 }
 
@@ -153,9 +170,13 @@ pub(crate) async fn announce(
 ) -> Result<pdpb::AdvanceTxnSafePointResponse, Status> {
     let (header, target) = (checked(server, request.header)?, Timestamp(request.target));
     let keyspace = keyspace(request.keyspace_scope)?;
-    let (scopes, old) = (advanced_scopes(server, keyspace)?, state(server, keyspace).await?.announced_for_all);
-    let announced = try_join_all(scopes.into_iter().map(|scope| server.store.announce_safe_point_in(scope, target)));
-    let new = announced.await.map_err(status)?.into_iter().min().unwrap_or_default().max(old);
+    let work = async {
+        let (scopes, old) = (advanced_scopes(server, keyspace)?, state(server, keyspace).await?.announced_for_all);
+        let announced =
+            try_join_all(scopes.into_iter().map(|scope| server.store.announce_safe_point_in(scope, target)));
+        Ok((old, announced.await.map_err(status)?.into_iter().min().unwrap_or_default().max(old)))
+    };
+    let (old, new) = Audited::around(server, "AdvanceTxnSafePoint", arguments(server, keyspace, target), work).await?;
     let describe =
         |hold: &Hold| format!("service {:?} is holding the safe point at {}", barrier_id(hold), hold.safe_point);
     let blocker = match new < target {
