@@ -24,8 +24,8 @@ check_lints() {
 # Covers the scripts that are newer than these linters.
 check_script_lints() {
     local venv=$target/lint-venv
-    local benches=(backups.py cluster.py deletion.py figures.py growth.py juicefs.py kubernetes.py large.py lists.py plots.py
-        serial.py standby.py streams.py watchers.py ycsb.py)
+    local benches=(backups.py cluster.py deletion.py figures.py growth.py juicefs.py kubernetes.py large.py lists.py observers.py
+        plots.py serial.py standby.py streams.py watchers.py ycsb.py)
     local typed=(.ci/*.py .ci/quick docs/site/{build,sources.py} packaging/sbom.py crates/kontiki/tests/released/record.py)
     if [ ! -x "$venv/bin/mypy" ]; then
         python3 -m venv "$venv"
@@ -386,6 +386,7 @@ check_packages() {
     need lintian lintian
     need systemd-nspawn systemd-container
     need debootstrap debootstrap
+    need etcd etcd-server
     need buildah buildah
     need umoci umoci
     need jq jq

@@ -15,6 +15,7 @@ unpack_image() {
     chmod 755 bundle
     mkdir -p bundle/rootfs/{proc,dev,tmp,etc/kontiki/{client,peer,tls,backup},var/backups/kontiki}
     touch bundle/rootfs/etc/hosts bundle/rootfs/dev/{null,urandom}
+    ln -s /proc/self/fd bundle/rootfs/dev/fd
     user=$(jq .process.user.uid bundle/config.json) group=$(jq .process.user.gid bundle/config.json)
     directory=$(jq -r .process.cwd bundle/config.json)
     mount -t tmpfs none /run # for the names of network namespaces
