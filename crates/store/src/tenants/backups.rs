@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use kontiki_history::History;
-use kontiki_kv::{Command, OperationError, TxnRequest};
+use kontiki_kv::{Command, TxnRequest};
 use kontiki_raft::planted::planted;
 use serde::{Deserialize, Serialize};
 
@@ -16,7 +16,6 @@ use super::saved_settings::SavedSettings;
 use crate::backup_tokens::{BackupToken, BackupTokens, ClusterBranch};
 use crate::bug;
 use crate::catalog::{DIRECTORY, Key};
-use crate::error::StoreError;
 
 /// What a command needs to save the settings of the tenants.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -95,20 +94,18 @@ impl Host {
     }
 
     /// Makes sure that the tenant directory's present timeline is from a leader that is running now. False if the directory
-    /// has no timelines, or its disks are full.
+    /// has no timelines.
     ///
     /// # Errors
-    /// If the directory has no quorum.
+    /// If the directory has no quorum, or cannot write its log.
     pub async fn begin_directory_timeline(&self) -> Result<bool, TenantError> {
         let store = self.directory().await?.store;
         if !store.has_timelines() {
             return Ok(false);
         }
-        match store.propose(Command::Txn(TxnRequest::default())).await {
-            Ok(_) => self.catch_up().await.map(|()| true),
-            Err(StoreError::Operation(OperationError::NoSpace)) => Ok(false),
-            Err(error) => Err(error.into()),
-        }
+        // This adds no data, so it is accepted even while the disks are low on space.
+        store.propose(Command::Txn(TxnRequest::default())).await?;
+        self.catch_up().await.map(|()| true)
     }
 
     /// The timelines of the tenant directory, as far as this member has applied it. This needs no quorum.
