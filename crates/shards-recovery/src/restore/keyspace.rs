@@ -81,7 +81,8 @@ impl<'a> KeyspaceRestore<'a> {
 
     /// The flags that repeat this restore after an interruption.
     pub fn flags(&self) -> String {
-        format!("--replace --backup {} --time {}", self.chosen.backup.at, self.chosen.at)
+        let Chosen { repository, backup, at, .. } = &self.chosen;
+        format!("--cluster {} --replace --backup {} --time {at}", repository.cluster, backup.at)
     }
 
     pub async fn run(&self) -> Result<(), RestoreError> {
