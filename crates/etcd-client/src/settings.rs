@@ -184,6 +184,7 @@ impl Settings {
         }
         if !endpoints.is_empty() {
             self.endpoints = endpoints;
+            self.local_token_file = None;
         }
         Ok(())
     }
@@ -221,7 +222,16 @@ impl Settings {
 
     /// The same settings for the destination of `make-mirror`, with its own user and certificates.
     pub fn toward(&self, endpoints: Vec<String>, login: Login, tls: TlsSettings) -> Settings {
-        Settings { endpoints, tenant: None, login, tls, discovery_srv: None, names: Names::Destination, ..self.clone() }
+        Settings {
+            endpoints,
+            tenant: None,
+            login,
+            tls,
+            discovery_srv: None,
+            local_token_file: None,
+            names: Names::Destination,
+            ..self.clone()
+        }
     }
 
     /// The same settings, with other names of the flags in messages.

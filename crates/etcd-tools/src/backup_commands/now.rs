@@ -301,9 +301,11 @@ impl Saved {
 
 /// Takes the address and the certificates from a member's settings, unless flags or variables have changed them.
 fn reach_member(settings: &mut Settings, file: &kontiki_etcd_member::flags::Settings) {
-    if let Some(url) = member_file::client_urls(file).first().filter(|_| settings.endpoints == ["127.0.0.1:2379"]) {
-        settings.endpoints = vec![url.clone()];
+    if settings.endpoints == ["127.0.0.1:2379"] {
         member_file::use_local_token(settings, file);
+        if let Some(url) = member_file::client_urls(file).first() {
+            settings.endpoints = vec![url.clone()];
+        }
     }
     if !settings.endpoints.iter().all(|endpoint| endpoint.starts_with("https://")) {
         return;

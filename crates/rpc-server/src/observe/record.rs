@@ -71,6 +71,8 @@ pub enum Kind {
     Commit,
     /// A transaction's earlier write is discarded.
     Rollback,
+    /// A client asks to end the lock of another's transaction.
+    Resolve,
 }
 
 #[derive(Serialize)]
@@ -121,6 +123,7 @@ impl ChangedKey<'_> {
             Kind::Enqueue { lease } => ("enqueue", &[], *lease, None),
             Kind::Commit => ("commit", &[], 0, None),
             Kind::Rollback => ("rollback", &[], 0, None),
+            Kind::Resolve => ("resolve", &[], 0, None),
         };
         let truncated = change.key.len().max(range_end.len()) > TEXT_BYTES_MAX;
         let encode = |bytes: &[u8]| STANDARD.encode(&bytes[..bytes.len().min(TEXT_BYTES_MAX)]);
@@ -142,7 +145,7 @@ fn touches(change: &Change, prefix: &[u8]) -> bool {
     let key = &change.key[..];
     key.starts_with(prefix)
         || match &change.kind {
-            Kind::Put { .. } | Kind::Commit | Kind::Rollback => false,
+            Kind::Put { .. } | Kind::Commit | Kind::Rollback | Kind::Resolve => false,
             // The end `\0` stands for all keys from the first one on.
             Kind::Delete { range_end, .. } => key < prefix && (range_end[..] == [0] || prefix < &range_end[..]),
             Kind::Enqueue { .. } => prefix.strip_prefix(key).is_some_and(|rest| rest.starts_with(b"/")),

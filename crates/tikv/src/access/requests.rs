@@ -42,7 +42,7 @@ impl Session<'_> {
         } else {
             Box::pin(self.call_with_care(request)).await
         };
-        if let Some(audited) = audited {
+        if let Some(mut audited) = audited {
             audited.finish_request(&result);
         }
         result
@@ -191,8 +191,8 @@ impl Session<'_> {
     pub(crate) async fn call_extended(&self, request: ExtendedRequest) -> Result<ExtendedResponse, Error> {
         let audited = Audited::extended(self, &request);
         let result = self.carry_out_extended(request).await;
-        if let Some(audited) = audited {
-            audited.finish_with(self.may(Right::Steer), &result);
+        if let Some(mut audited) = audited {
+            audited.finish_extended(self.may(Right::Steer), &result);
         }
         result
     }

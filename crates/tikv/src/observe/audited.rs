@@ -1,8 +1,9 @@
 //! One record of the audit log, from the beginning of its request to the result.
 
 use kontiki_rpc_server::observe::{AuditLog, Entry};
-use kontiki_shards::{Error, ExtendedRequest, Request, Response, Span};
-use kontiki_txn::{Reply, Status as TxnStatus};
+use kontiki_shards::backup::Outcome;
+use kontiki_shards::{Error, ExtendedRequest, ExtendedResponse, Request, Response, Span};
+use kontiki_txn::{Reply, Secondaries, Status as TxnStatus};
 use tonic::{Code, Status};
 
 use super::subject::Subject;
@@ -47,7 +48,7 @@ impl<'s> Audited<'s> {
     ) -> Result<T, Status> {
         let audited = Audited::administration(session, session.caller(), method, arguments);
         let result = work.await;
-        if let Some(audited) = audited {
+        if let Some(mut audited) = audited {
             audited.finish(result.as_ref().map_or_else(Status::code, |_| Code::Ok));
         }
         result
@@ -62,12 +63,12 @@ impl<'s> Audited<'s> {
         Audited::begin(server, caller, || Some(Subject::administration(method, arguments)))
     }
 
-    pub(crate) fn finish(mut self: Box<Self>, code: Code) {
+    pub(crate) fn finish(&mut self, code: Code) {
         self.result = Some(code);
     }
 
     /// The store's errors have no kind for a missing permission.
-    pub(crate) fn finish_with<T>(self: Box<Self>, is_permitted: bool, result: &Result<T, Error>) {
+    pub(crate) fn finish_with<T>(&mut self, is_permitted: bool, result: &Result<T, Error>) {
         self.finish(match result {
             Ok(_) => Code::Ok,
             Err(_) if !is_permitted => Code::PermissionDenied,
@@ -75,7 +76,17 @@ impl<'s> Audited<'s> {
         });
     }
 
-    pub(crate) fn finish_request(mut self: Box<Self>, result: &Result<Result<Response, Error>, Denied>) {
+    pub(crate) fn finish_extended(&mut self, is_permitted: bool, result: &Result<ExtendedResponse, Error>) {
+        let Ok(ExtendedResponse::Bytes(outcome)) = result else { return self.finish_with(is_permitted, result) };
+        self.finish(match Outcome::decode(outcome) {
+            Ok(Outcome::Made(_)) => Code::Ok,
+            Ok(Outcome::Failed(_)) => Code::Aborted,
+            // The client asks again until the backup has ended.
+            _ => Code::Unknown,
+        });
+    }
+
+    pub(crate) fn finish_request(&mut self, result: &Result<Result<Response, Error>, Denied>) {
         self.result = match result {
             Err(Denied(_)) => Some(Code::PermissionDenied),
             Ok(Err(
@@ -86,10 +97,7 @@ impl<'s> Audited<'s> {
                 | Error::StoreNotMatch { .. },
             )) => None,
             Ok(Err(error)) => Some(code_of(error)),
-            // Every reader that meets a lock asks for the status. Only a rollback is worth a record.
-            Ok(Ok(Response::Txn(Reply::Status(status)))) => {
-                matches!(status, TxnStatus::Expired | TxnStatus::ExpiredPessimistic).then_some(Code::Ok)
-            }
+            Ok(Ok(response)) if self.subject.is_inquiry => is_rollback(response).then_some(Code::Ok),
             Ok(Ok(Response::Txn(Reply::Refused(_)) | Response::Swapped { done: false, .. })) => Some(Code::Aborted),
             Ok(Ok(_)) => Some(Code::Ok),
         };
@@ -97,6 +105,16 @@ impl<'s> Audited<'s> {
             self.subject.arguments.push(("commit", commit.to_string()));
         }
     }
+}
+
+fn is_rollback(response: &Response) -> bool {
+    matches!(
+        response,
+        Response::Txn(
+            Reply::Status(TxnStatus::Expired | TxnStatus::ExpiredPessimistic | TxnStatus::Missing)
+                | Reply::Secondaries(Secondaries::RolledBack)
+        )
+    )
 }
 
 /// As in the etcd store, a change may still have been applied after `Unknown` and `Unavailable`.

@@ -18,15 +18,17 @@ pub(super) struct Subject {
     pub(super) method: String,
     pub(super) changes: Option<Vec<Change>>,
     pub(super) arguments: Vec<(&'static str, String)>,
+    /// Every reader that meets a lock sends such a request, so it is recorded only if it rolls the transaction back.
+    pub(super) is_inquiry: bool,
 }
 
 impl Subject {
     pub(super) fn administration(method: &str, arguments: Vec<(&'static str, String)>) -> Subject {
-        Subject { method: method.to_owned(), changes: None, arguments }
+        Subject { method: method.to_owned(), changes: None, arguments, is_inquiry: false }
     }
 
     fn of_keys(method: &str, changes: Vec<Change>) -> Subject {
-        Subject { method: method.to_owned(), changes: Some(changes), arguments: Vec::new() }
+        Subject { method: method.to_owned(), changes: Some(changes), arguments: Vec::new(), is_inquiry: false }
     }
 
     fn with(mut self, name: &'static str, timestamp: Timestamp) -> Subject {
@@ -34,14 +36,13 @@ impl Subject {
         self
     }
 
-    /// Names the transactions that are ended, and how. Most requests end only one.
+    /// The client only claims that the transactions have ended like this, so there is no `commit` argument.
     fn with_fates(mut self, fates: &[(Timestamp, Option<Timestamp>)]) -> Subject {
-        let starts: Vec<String> = fates.iter().map(|(start, _)| start.to_string()).collect();
-        let commit = |(_, commit): &(_, Option<Timestamp>)| commit.map_or("none".to_owned(), |at| at.to_string());
-        self.arguments.push(("start", starts.join(",")));
-        if fates.iter().any(|(_, commit)| commit.is_some()) {
-            self.arguments.push(("commit", fates.iter().map(commit).collect::<Vec<_>>().join(",")));
-        }
+        let describe = |(start, commit): &(Timestamp, Option<Timestamp>)| match commit {
+            Some(commit) => format!("{start} committed at {commit}"),
+            None => format!("{start} rolled back"),
+        };
+        self.arguments.push(("claimed", fates.iter().map(describe).collect::<Vec<_>>().join(", ")));
         self
     }
 
@@ -154,17 +155,18 @@ fn of_write(server: &Server, write: &Write) -> Option<Subject> {
         }
         // With these, a client ends the transaction of another.
         Write::Resolve { keys, fates } => {
-            let kind = if fates.iter().any(|(_, commit)| commit.is_some()) { Kind::Commit } else { Kind::Rollback };
-            Some(Subject::of_keys("KvResolveLock", all(keys, kind)).with_fates(fates))
+            Some(Subject::of_keys("KvResolveLock", all(keys, Kind::Resolve)).with_fates(fates))
         }
         Write::Cleanup { key, start, .. } => Some(rollback("KvCleanup", key, *start)),
-        Write::CheckStatus(check) => Some(rollback("KvCheckTxnStatus", &check.primary, check.start)),
+        Write::CheckStatus(check) => {
+            Some(Subject { is_inquiry: true, ..rollback("KvCheckTxnStatus", &check.primary, check.start) })
+        }
+        Write::CheckSecondaries { keys, start } => {
+            let subject = Subject::of_keys("KvCheckSecondaryLocks", all(keys, Kind::Rollback)).with("start", *start);
+            Some(Subject { is_inquiry: true, ..subject })
+        }
         // These concern only locks and old versions.
-        Write::Acquire(_)
-        | Write::Release { .. }
-        | Write::Heartbeat { .. }
-        | Write::CheckSecondaries { .. }
-        | Write::CollectGarbage { .. } => None,
+        Write::Acquire(_) | Write::Release { .. } | Write::Heartbeat { .. } | Write::CollectGarbage { .. } => None,
     }
 }
 
@@ -173,8 +175,10 @@ fn of_placement(request: &Placement) -> Option<Subject> {
     let text = |key: &Bytes| key.escape_ascii().to_string();
     match request {
         Placement::PutSetting(key, value) => {
-            // The policy has quotas and periods. Other settings have the values of clients.
-            let setting = Policy::span().contains(key).then(|| ("setting", text(value)));
+            // Other settings, including the metadata of keyspaces, have the values of clients.
+            let name = key.strip_prefix(&Policy::span().start[..]).unwrap_or_default();
+            let is_limit = ["quota/", "keep/", "leader-zones"].iter().any(|limit| name.starts_with(limit.as_bytes()));
+            let setting = is_limit.then(|| ("setting", text(value)));
             Some(Subject::administration("PutSetting", [("key", text(key))].into_iter().chain(setting).collect()))
         }
         Placement::DeleteSettings(span) => {

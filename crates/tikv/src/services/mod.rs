@@ -219,7 +219,7 @@ async fn own_call(
 async fn rescue(server: &Server, caller: &Caller, step: Step) -> Result<(), Error> {
     let audited = Audited::administration(server, caller, "Recover", vec![("step", format!("{step:?}"))]);
     let result = server.store.rescue(step).await;
-    if let Some(audited) = audited {
+    if let Some(mut audited) = audited {
         audited.finish_with(true, &result);
     }
     result

@@ -48,7 +48,7 @@ pub(crate) async fn respond(server: &Server, caller: &Caller, request: Request<B
         Ok(response)
     };
     let response = answer.await.unwrap_or_else(Refusal::into_response);
-    if let Some(audited) = audited {
+    if let Some(mut audited) = audited {
         audited.finish(match response.status() {
             status if status.is_success() => Code::Ok,
             StatusCode::FORBIDDEN => Code::PermissionDenied,
@@ -61,6 +61,7 @@ pub(crate) async fn respond(server: &Server, caller: &Caller, request: Request<B
 
 /// A body could contain anything, including a password, so only the fields that name the subject are recorded.
 fn audit<'s>(server: &'s Server, caller: &'s Caller, request: &Request<Bytes>) -> Option<Box<Audited<'s>>> {
+    server.observers.audit.as_ref()?;
     let path = request.uri().path();
     if is_read(request) || path != "/ui/change" && !path.starts_with("/pd/api/v2/keyspaces") {
         return None;

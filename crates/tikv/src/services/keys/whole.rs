@@ -105,7 +105,7 @@ pub(crate) async fn destroy(
         steps.buffer_unordered(DESTROYED_AT_ONCE).try_collect().await
     };
     let result = destroyed.await;
-    if let Some(audited) = audited {
+    if let Some(mut audited) = audited {
         audited.finish_with(server.check(&Operation::Destroy(span)).is_ok(), &result);
     }
     let error = result.err().map(|error| error.to_string()).unwrap_or_default();
