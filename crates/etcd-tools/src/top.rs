@@ -120,7 +120,7 @@ impl Rate {
     }
 
     fn cells(self) -> [String; 2] {
-        [format!("{:.1}", self.requests_per_second), units::shown(self.bytes_per_second as u64)]
+        [format!("{:.1}", self.requests_per_second), kontiki_health::size(self.bytes_per_second as u64)]
     }
 }
 
@@ -234,6 +234,7 @@ fn describe(load: &Load, clients: &[Row<'_, Client>], prefixes: &[Row<'_, Prefix
     });
     let prefix_rows = prefixes.iter().map(|Row { key, rate }| {
         let prefix = printable(&String::from_utf8_lossy(&STANDARD.decode(&key.prefix).unwrap_or_default()));
+        let prefix = if prefix.is_empty() { "(all keys)".to_owned() } else { prefix };
         [cell(&key.tenant), prefix].into_iter().chain(rate.cells()).collect()
     });
     let [requests, bytes] = load.total.cells();

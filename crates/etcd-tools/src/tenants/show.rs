@@ -187,10 +187,11 @@ fn access(tenant: &Value) -> String {
     };
     let _ = writeln!(out, "\nFlags for kube-apiserver:\n  --etcd-servers={urls}");
     if urls.starts_with("https:") {
-        let _ = writeln!(out, "  --etcd-cafile=ca.crt --etcd-certfile={name}.crt --etcd-keyfile={name}.key");
+        let _ = writeln!(out, "  --etcd-cafile=ca.crt --etcd-certfile=client.crt --etcd-keyfile=client.key");
         let _ = writeln!(
             out,
-            "{name}.crt must have the common name {common_names}, and the members must run with --client-cert-auth."
+            "client.crt must have the common name {common_names}, and the members must run with --client-cert-auth. In a cluster \
+             from `kontiki init`, create it with `kontiki cert issue tenant {name}`."
         );
     }
     out

@@ -64,7 +64,7 @@ fn undo_a_deletion(cluster: &Secured) {
     crate::support::eventually(|| {
         cluster.run(&cluster.as_application("put greeting hello"));
         let time = format!("@{:.3}", SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs_f64() + 1.0);
-        cluster.run(&format!("sleep 2; {}; sleep 3", cluster.as_application("del greeting")));
+        cluster.run(&format!("sleep 2; {}", cluster.as_application("del greeting")));
         let (is_restored, said) = cluster.shell.start(&restore.replace("TIME", &time)).end();
         if is_restored { Ok(()) } else { Err(said) }
     });
@@ -81,6 +81,11 @@ fn renew_under_load(cluster: &Secured) {
     cluster.shell.refused(&list);
     cluster.run(&format!("{renew} --ca"));
     cluster.shell.until(&list, |is_valid, _| is_valid);
+    // The members do not read the files of this copy, so it is as if nobody had copied them.
+    let said = cluster
+        .shell
+        .refused(&format!("mkdir copy; cp -a kontiki-cluster copy; cd copy; {renew} --valid-for 900d; {list}"));
+    assert!(said.contains("outdated"), "{said}");
     cluster.run(": > enough");
     let (succeeded, said) = load.end();
     assert!(succeeded, "{said}");
@@ -88,6 +93,7 @@ fn renew_under_load(cluster: &Secured) {
 
 fn add_a_member(cluster: &mut Secured, kind: Kind) {
     let zone = if kind == Kind::Etcd { "" } else { " --zone a" };
+    assert!(kind == Kind::Etcd || cluster.shell.refused("kontiki cert issue member 127.0.0.9").contains("--zone"));
     let printed = cluster.run(&(Section::under(PAGE, "Add a member").commands() + zone));
     if let Some(register) = printed.lines().find(|line| line.contains("member add")) {
         cluster.shell.until(register, |is_added, _| is_added);

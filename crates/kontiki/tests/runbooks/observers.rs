@@ -63,6 +63,9 @@ fn the_audit_log_and_top_name_the_client_in_the_sharded_store() {
     let cluster = Secured::start(Kind::Sharded, "audit-log-file: audit-NAME\naudit-log-prefixes: greeting,orders/\n");
     cluster.connect_application();
     cluster.shell.until("kontiki backup now", |is_saved, _| is_saved);
+    // From here on, the change log has every moment.
+    let write_and_list = format!("{}; kontiki backup list", cluster.as_application("put greeting again"));
+    cluster.shell.until(&write_and_list, |_, said| said.contains(" from 2"));
     cluster.run(&cluster.as_application("put unlisted secret-value"));
     cluster.run(&cluster.as_application("put orders/1 secret-value"));
     cluster.run(&cluster.as_application("del orders/1"));
@@ -77,19 +80,21 @@ fn the_audit_log_and_top_name_the_client_in_the_sharded_store() {
     assert!(deletion["address"].as_str().unwrap().starts_with("127.0.0.1:"), "{deletion}");
     let start = deletion["arguments"]["start"].as_str().unwrap();
     let restore = format!("kontiki backup restore --keyspace shop --into before --time {start}");
-    cluster.shell.until(&restore, |is_restored, _| is_restored);
+    cluster.run(&restore); // this waits for the change log
     assert_eq!(cluster.run("kontiki ranges get orders/1 --txn --keyspace before"), "secret-value\n");
     let raw = json!([{ "op": "put", "keyspace": "shop", "key": "orders/raw" }]);
     assert_eq!(record(&cluster, "RawPut", "OK")["keys"], raw);
     assert_eq!(record(&cluster, "RawPut", "PermissionDenied")["keys"], json!([{ "op": "put", "key": "greeting" }]));
-    assert_eq!(record(&cluster, "CreateKeyspace", "OK")["arguments"], json!({ "name": "shop" }));
+    cluster.run(r#"grep '"CreateKeyspace","arguments":{"name":"shop"}' audit-m?"#);
     cluster.run("grep PutSetting audit-m? | grep shop");
+    cluster.run("kontiki ranges keyspace set shop --quota 1GiB");
+    cluster.shell.until(r#"grep '"setting":"1073741824"' audit-m?"#, |is_found, _| is_found);
     assert_eq!(record(&cluster, "BackupNow", "OK")["certificate"], "admin");
     let relay = Relay::start(&cluster);
-    relay.request("POST", "/SECRET/pd/api/v2/keyspaces", r#"{"name":"bank","config":{"password":"secret-word"}}"#);
+    relay.request("POST", "/SECRET/pd/api/v2/keyspaces", r#"{"name":"no name","config":{"password":"secret-word"}}"#);
     assert_eq!(
         record(&cluster, "POST /pd/api/v2/keyspaces", "InvalidArgument")["arguments"],
-        json!({ "name": "bank" })
+        json!({ "name": "no name" })
     );
     cluster.shell.refused("grep -e secret- -e unlisted audit-m?");
 
@@ -136,7 +141,10 @@ impl Relay {
         let mut socket = TcpStream::connect(&self.address).unwrap();
         let path = path.replace("SECRET", &self.secret);
         let headers = format!("origin: http://{}\r\n", self.address);
-        let headers = format!("{headers}connection: close\r\ncontent-length: {}\r\n", body.len());
+        let headers = format!(
+            "{headers}content-type: application/json\r\nconnection: close\r\ncontent-length: {}\r\n",
+            body.len()
+        );
         write!(socket, "{verb} {path} HTTP/1.1\r\nhost: {}\r\n{headers}\r\n{body}", self.address).unwrap();
         let mut response = String::new();
         socket.read_to_string(&mut response).unwrap();

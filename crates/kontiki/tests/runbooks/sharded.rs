@@ -171,8 +171,14 @@ async fn backups_fail_a_keyspace_is_damaged_and_then_everything_is_lost() {
     // The destination now has two clusters. For a time in its own life, the new one means its own backups.
     shell.run("kontiki ranges put order shipped --txn --keyspace shop");
     shell.until("kontiki backup now", |is_saved, _| is_saved);
-    let time = client(&new, administrator(&shell)).timestamp().await.unwrap();
-    shell.until(&format!("kontiki backup restore --keyspace shop --into again --time {time}"), |is_done, _| is_done);
+    wait_for(async || {
+        let time = client(&new, administrator(&shell)).timestamp().await.unwrap();
+        let restore = format!("kontiki backup restore --keyspace shop --into again --time {time}");
+        // The change log begins a moment after the restore.
+        let (is_done, said) = shell.start(&restore).end();
+        if is_done { Ok(()) } else { Err(said) }
+    })
+    .await;
     assert_eq!(shell.run("kontiki ranges get order --txn --keyspace again"), "shipped\n");
 }
 

@@ -69,7 +69,7 @@ export function createBusiest(owner) {
   function draw() {
     const by = order.value === "bytes" ? "bytes" : "requests";
     clients.show(sum(samples, (sample) => sample.clients, (client) => [client.user, client.certificate, client.address]), by);
-    prefixes.show(sum(samples, (sample) => sample.prefixes, ({ prefix }) => [shown(fromBase64(prefix))]), by);
+    prefixes.show(sum(samples, (sample) => sample.prefixes, ({ prefix }) => [prefix ? shown(fromBase64(prefix)) : "(all keys)"]), by);
   }
 
   return {

@@ -11,7 +11,7 @@ export function createLoad() {
   const summary = el("p", { class: "muted space", role: "status" }, `Counting the requests takes ${SECONDS} seconds.`);
   const button = el("button", { type: "button", class: "button", onclick: look }, "Find the busiest clients");
   const busiest = createBusiest("Keyspace");
-  const tables = el("div", { class: "tenants-view", hidden: true }, ...busiest.elements);
+  const tables = el("div", { class: "tenants-view busiest", hidden: true }, ...busiest.elements);
 
   async function look() {
     button.disabled = true;
@@ -23,11 +23,12 @@ export function createLoad() {
     say(summary, `Requests on ${samples.length} of ${count(stores.length, "store")} at ${clock(new Date())}. ${problem}`.trim());
     busiest.show(samples);
     tables.hidden = !samples.length;
+    tables.scrollIntoView({ block: "nearest" });
     button.disabled = false;
   }
 
   return {
-    element: el("section", {}, el("h2", {}, "Load"), el("div", { class: "row filters" }, summary, button), tables),
+    element: el("section", {}, el("h2", {}, "Busiest clients"), el("div", { class: "row filters" }, summary, button), tables),
     /** @param {import("./requests.js").State} state */
     update(state) {
       stores = state.stores;

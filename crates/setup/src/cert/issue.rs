@@ -82,6 +82,13 @@ fn add_member(
     if zone.is_some() && store == Store::Etcd {
         return Err(SetupError::Arguments("--zone applies only to the sharded store".to_owned()));
     }
+    let has_zone = |member: &Member| {
+        let file = std::fs::read_to_string(directory.member_path(member).join(store.configuration_file()));
+        file.is_ok_and(|file| file.lines().any(|line| line.starts_with("zone:")))
+    };
+    if zone.is_none() && directory.cluster.members.iter().any(has_zone) {
+        return Err(SetupError::Arguments("the other stores have zones: name this one's with --zone".to_owned()));
+    }
     // Without the address of a running member, a new store would bootstrap a second cluster.
     if directory.cluster.members.is_empty() {
         return Err(SetupError::Arguments(format!(
@@ -112,7 +119,7 @@ fn add_member(
     let start = instructions::start(&directory.cluster, &member, &path);
     Ok(format!(
         "Created {}.\n\nIf you have added options to the other members, such as an audit log, add them to its {} too. Then \
-         add the member to the cluster:\n\n{register}{start}",
+         add the member to the cluster:\n\n{register}{start}\nFinally, add its address to the endpoints in your profiles.\n",
         path.display(),
         store.configuration_file()
     ))

@@ -39,6 +39,8 @@ struct Row {
     name: String,
     location: String,
     expiry: Result<OffsetDateTime, String>,
+    /// The cluster directory has a later certificate for this port.
+    is_outdated: bool,
 }
 
 impl Row {
@@ -48,6 +50,7 @@ impl Row {
             Err(_) => "unknown",
             Ok(expiry) if expiry <= now => "expired",
             Ok(expiry) if expiry <= now + NOTICE => "expiring",
+            Ok(_) if self.is_outdated => "outdated",
             Ok(_) => "ok",
         }
     }
@@ -82,7 +85,9 @@ pub fn run(directory: &Directory, args: &ListArgs) -> Result<(), Failure> {
     for problem in rows.iter().filter_map(|row| row.expiry.as_ref().err()) {
         eprintln!("Error: {}", printable(problem));
     }
-    if rows.iter().any(|row| row.expiry.is_ok() && row.status() != "ok") {
+    if rows.iter().any(|row| row.is_outdated) {
+        eprintln!("Some members still present an earlier certificate. Copy the renewed *.crt files to their machines.");
+    } else if rows.iter().any(|row| row.expiry.is_ok() && row.status() != "ok") {
         eprintln!(
             "Run `kontiki cert renew`, with --ca if a CA is affected, and copy the new certificates to their machines."
         );
@@ -108,6 +113,7 @@ fn in_files(directory: &Directory) -> Result<Vec<Row>, Failure> {
         name,
         location: path.strip_prefix(&directory.path).unwrap_or(&path).display().to_string(),
         expiry: period_in(&path).map(|period| period.end).map_err(|error| error.to_string()),
+        is_outdated: false,
     };
     Ok(files.into_iter().map(row).collect())
 }
@@ -116,13 +122,16 @@ fn at_ports(directory: &Directory) -> Result<Vec<Row>, Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| Failure::io(format!("cannot start the async runtime: {error}")))?;
     let members = directory.cluster.members.iter();
-    let asking = members.flat_map(|member| [member.port, member.peer_port()].map(|port| at_port(member, port)));
+    let asking = members.flat_map(|member| {
+        let ports = [(member.port, "server.crt"), (member.peer_port(), "peer.crt")];
+        ports.map(|(port, file)| at_port(member, port, directory.member_path(member).join(file)))
+    });
     let rows = runtime.block_on(join_all(asking));
     runtime.shutdown_background(); // the lookup of a name may still be running
     Ok(rows)
 }
 
-async fn at_port(member: &Member, port: u16) -> Row {
+async fn at_port(member: &Member, port: u16, file: PathBuf) -> Row {
     let address = member.advertised(port);
     let connection = async { TcpStream::connect(&address).await.map_err(|error| error.to_string()) };
     let chain = presented(&ConnectorFiles::default(), &member.host, connection, CONNECT_TIMEOUT).await;
@@ -132,5 +141,6 @@ async fn at_port(member: &Member, port: u16) -> Row {
     });
     let location = format!("https://{address}");
     let expiry = expiry.map_err(|problem| format!("cannot check the certificate at {location}: {problem}"));
-    Row { name: member.name.clone(), location, expiry }
+    let is_outdated = matches!((&expiry, period_in(&file)), (Ok(presented), Ok(issued)) if *presented < issued.end);
+    Row { name: member.name.clone(), location, expiry, is_outdated }
 }

@@ -103,7 +103,8 @@ impl Cluster {
             .into_iter()
             .map(async |(endpoint, reason)| printable(&peer_port(endpoint, tls.as_deref()).await.unwrap_or(reason)));
         let reasons = join_all(explained).await;
-        let advice = "Specify the address of a store with --endpoints or KONTIKI_ENDPOINTS. To start a local test \
+        let advice = "If the stores have just been started, try again in a few seconds. \
+            Specify the address of a store with --endpoints or KONTIKI_ENDPOINTS. To start a local test \
             cluster, run `kontiki demo --sharded`.";
         Err(Failure::connection(reasons.join("\n  ")).advising(Some(advice.to_owned())))
     }

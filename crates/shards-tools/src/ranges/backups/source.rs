@@ -2,16 +2,22 @@
 
 use std::fmt::Write as _;
 use std::num::NonZeroU64;
+use std::time::{Duration, Instant};
 
 use kontiki_backups::{Host, flags};
 use kontiki_cli::Failure;
 use kontiki_shards_recovery::BackupError;
 use kontiki_shards_recovery::backup::branch::{Author, Branches};
 use kontiki_shards_recovery::repository::{Backup, Repository, parse_directory};
-use kontiki_shards_recovery::restore::{Catalog, Chosen, Moment, Window};
+use kontiki_shards_recovery::restore::{Catalog, Chosen, Moment, RestoreError, Window};
+use kontiki_txn::Timestamp;
 
 use crate::ranges::args::{Connection, SourceArgs};
 use crate::ranges::cluster::{Cluster, printable, restore_failed};
+
+/// How long a restore waits for the change log to reach a recent time.
+const SAVE_TIMEOUT: Duration = Duration::from_secs(15);
+const SAVE_POLL: Duration = Duration::from_millis(500);
 
 /// The clusters that have backups at the destination, as far as the flags choose them.
 pub async fn survey(args: &SourceArgs, connection: &Connection) -> Result<Vec<Catalog>, Failure> {
@@ -79,6 +85,12 @@ pub async fn choose(
     if !is_one_cluster(&found) {
         let target = Cluster::open(connection).await?.status.cluster;
         let is_own = |catalog: &Catalog| catalog.repository.cluster == target;
+        let has_moment = |catalog: &Catalog| {
+            let contains =
+                |window: &Window| moment.time.is_some_and(|time| window.from <= time && time <= window.until);
+            catalog.windows().iter().any(contains)
+                || catalog.backups.iter().any(|backup| Some(backup.at) == moment.backup)
+        };
         let reaches_back = |catalog: &Catalog| moment.time.is_some_and(|time| catalog.backups[0].at <= time);
         if extent == Extent::Cluster {
             // The new cluster usually has the old one's configuration, so its own empty backups are there too.
@@ -86,7 +98,9 @@ pub async fn choose(
             if is_one_cluster(&found) {
                 eprintln!("Using the backups of cluster {}.", found[0].repository.cluster);
             }
-        } else if found.iter().any(|catalog| is_own(catalog) && reaches_back(catalog)) {
+        } else if found.iter().any(|catalog| is_own(catalog) && reaches_back(catalog))
+            && !found.iter().any(|catalog| !is_own(catalog) && has_moment(catalog))
+        {
             found.retain(is_own);
         }
     }
@@ -107,7 +121,26 @@ pub async fn choose(
     }
     let catalog = found.remove(0);
     let host = catalog.repository.host.clone();
-    host.unblock(move || catalog.choose(moment)).await.map_err(restore_failed)
+    host.unblock(move || choose_when_saved(catalog, moment)).await.map_err(restore_failed)
+}
+
+/// The changes of the last seconds may not be in the change log yet.
+fn choose_when_saved(mut catalog: Catalog, moment: Moment) -> Result<Chosen, RestoreError> {
+    let began = Instant::now();
+    let now_ms = kontiki_world::time_of_day_ms();
+    let is_recent = |time: &Timestamp| Duration::from_millis(time.physical().abs_diff(now_ms)) < SAVE_TIMEOUT;
+    loop {
+        let repository = catalog.repository.clone();
+        match catalog.choose(moment) {
+            Err(RestoreError::NotSaved { wanted, windows, .. })
+                if is_recent(&wanted)
+                    && windows.iter().all(|window| window.until < wanted)
+                    && began.elapsed() < SAVE_TIMEOUT => {}
+            chosen => return chosen,
+        }
+        std::thread::sleep(SAVE_POLL);
+        catalog = Catalog::read(&repository)?;
+    }
 }
 
 fn is_one_cluster(found: &[Catalog]) -> bool {
