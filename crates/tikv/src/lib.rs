@@ -28,8 +28,10 @@ pub use kontiki_rpc_server::Limits;
 pub use remote::TikvCluster;
 pub use remote::{Remote, client};
 #[doc(hidden)]
-pub use serve::{Oversight, serve_with_oversight};
+pub use serve::serve_with_oversight;
 pub use serve::{ServerOptions, serve, serve_waiting, serve_with_limits};
+#[doc(hidden)]
+pub use shared::Oversight;
 
 /// Runs the example in the README as a test.
 #[cfg(doctest)]

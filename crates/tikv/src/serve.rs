@@ -5,14 +5,13 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_rpc_server::observe::AuditLog;
 use kontiki_rpc_server::{Limits, ListenSocket, Listener, Serving};
 use kontiki_shards::{Store, Waiting};
 use kontiki_tls::{Acceptor, Connector};
 use tokio::sync::watch;
 
 use crate::endpoint::{self, Endpoint, LIMITS};
-use crate::shared::Server;
+use crate::shared::{Oversight, Server};
 use crate::waiting::{self, WaitingStore};
 
 /// How long a server that stops waits for open calls.
@@ -50,16 +49,6 @@ pub async fn serve_with_limits(
     shutdown: impl Future<Output = ()>,
 ) -> io::Result<()> {
     serve_with_oversight(store, options, limits, Oversight::default(), shutdown).await
-}
-
-/// Who may use a new cluster, and where its use is recorded.
-#[doc(hidden)]
-#[derive(Debug, Default)]
-pub struct Oversight {
-    /// The common name of the only client that is admitted until permissions exist.
-    pub initial_administrator: Option<String>,
-    /// Records writes and administration.
-    pub audit: Option<Arc<AuditLog>>,
 }
 
 /// As [`serve_with_limits`], with an initial administrator or an audit log.

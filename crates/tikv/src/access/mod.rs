@@ -24,10 +24,10 @@ use kontiki_rpc_server::Arrival;
 use kontiki_rpc_server::observe::Origin;
 use kontiki_shards::{Error, Policy, Right, Rights, Scope, StoreState};
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode, utf8_percent_encode};
-use tonic::Status;
+use tonic::{Code, Status};
 
 use crate::envelope::FEATURE_LEVEL;
-use crate::observe::Key;
+use crate::observe::{Audited, Key, Subject};
 use crate::shared::Server;
 
 /// The header in which a store that passes on a call names its caller. It is empty for one without a name.
@@ -85,6 +85,16 @@ impl Caller {
         let counts = |name: &&Arc<str>| self.last_known_session(server).is_some_and(|it| it.name == Some(&***name));
         let user = self.forwarded_for.as_ref().filter(counts);
         Origin { tenant: None, user, certificate: self.name.as_ref(), address: self.address }
+    }
+
+    /// Begins the record of a request, if the store has an audit log and the request has a subject.
+    pub(crate) fn audit<'s>(
+        &'s self,
+        server: &'s Server,
+        subject: impl FnOnce() -> Option<Subject>,
+    ) -> Option<Box<Audited<'s>>> {
+        let log = server.observers.audit.as_deref()?;
+        subject().map(|subject| Audited::begin(log, self.origin(server), subject))
     }
 
     /// Names the caller for the store to which its call is passed on, which sees only this store's certificate.
@@ -184,8 +194,23 @@ impl<'s> Session<'s> {
         Session { first_key, ..self }
     }
 
-    pub(crate) fn caller(&self) -> &'s Caller {
-        self.caller
+    pub(crate) fn audit(&self, subject: impl FnOnce() -> Option<Subject>) -> Option<Box<Audited<'s>>> {
+        self.caller.audit(self.server, subject)
+    }
+
+    /// Records `work` that makes its changes with the store's own rights, and not through [`Session::call`].
+    pub(crate) async fn audit_work<T>(
+        &self,
+        method: &str,
+        arguments: Vec<(&'static str, String)>,
+        work: impl Future<Output = Result<T, Status>>,
+    ) -> Result<T, Status> {
+        let audited = self.audit(|| Some(Subject::administration(method, arguments)));
+        let result = work.await;
+        if let Some(mut audited) = audited {
+            audited.finish(result.as_ref().map_or_else(Status::code, |_| Code::Ok));
+        }
+        result
     }
 
     pub(crate) fn may(&self, right: Right) -> bool {

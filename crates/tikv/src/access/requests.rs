@@ -8,7 +8,7 @@ use kontiki_shards::{
 use kontiki_txn::{KeyError, Read, Reply, Timestamp, Write, key};
 
 use crate::access::{Denied, Session};
-use crate::observe::{self, Audited};
+use crate::observe::{self, Subject};
 
 const TXN: u8 = Scope::TRANSACTIONAL;
 
@@ -34,7 +34,7 @@ impl Session<'_> {
         {
             drop(first_key.set(key)); // a call may consist of several requests
         }
-        let audited = Audited::request(self, &request);
+        let audited = self.audit(|| Subject::of(self, &request));
         let changes_settings =
             matches!(request, Request::Placement(Placement::PutSetting(..) | Placement::DeleteSettings(_)));
         let result = if self.rights.is_none() && !changes_settings {
@@ -43,7 +43,7 @@ impl Session<'_> {
             Box::pin(self.call_with_care(request)).await
         };
         if let Some(mut audited) = audited {
-            audited.finish_request(&result);
+            audited.finish_request(result.as_ref().ok());
         }
         result
     }
@@ -189,7 +189,7 @@ impl Session<'_> {
 
     /// Carries out an extended request if the caller may.
     pub(crate) async fn call_extended(&self, request: ExtendedRequest) -> Result<ExtendedResponse, Error> {
-        let audited = Audited::extended(self, &request);
+        let audited = self.audit(|| Subject::of_extended(self, &request));
         let result = self.carry_out_extended(request).await;
         if let Some(mut audited) = audited {
             audited.finish_extended(self.may(Right::Steer), &result);

@@ -1,20 +1,17 @@
 //! One record of the audit log, from the beginning of its request to the result.
 
-use kontiki_rpc_server::observe::{AuditLog, Entry};
+use kontiki_rpc_server::observe::{AuditLog, Entry, Origin};
 use kontiki_shards::backup::Outcome;
-use kontiki_shards::{Error, ExtendedRequest, ExtendedResponse, Request, Response, Span};
+use kontiki_shards::{Error, ExtendedResponse, Response};
 use kontiki_txn::{Reply, Secondaries, Status as TxnStatus};
-use tonic::{Code, Status};
+use tonic::Code;
 
 use super::subject::Subject;
-use crate::access::{Caller, Denied, Session};
-use crate::shared::Server;
 
 /// It is written when it is dropped, because a write may take effect although its client has gone away.
 pub(crate) struct Audited<'s> {
     log: &'s AuditLog,
-    server: &'s Server,
-    caller: &'s Caller,
+    origin: Origin<'s>,
     subject: Subject,
     /// `None` for a request that has only gone to the wrong place. Its client repeats it.
     result: Option<Code>,
@@ -22,45 +19,8 @@ pub(crate) struct Audited<'s> {
 
 impl<'s> Audited<'s> {
     /// Boxed, so that the future of a call stays small.
-    fn begin(server: &'s Server, caller: &'s Caller, subject: impl FnOnce() -> Option<Subject>) -> Option<Box<Self>> {
-        let log = server.observers.audit.as_deref()?;
-        Some(Box::new(Audited { log, server, caller, subject: subject()?, result: Some(Code::Unknown) }))
-    }
-
-    pub(crate) fn request(session: &'s Session<'_>, request: &Request) -> Option<Box<Self>> {
-        Audited::begin(session, session.caller(), || Subject::of(session, request))
-    }
-
-    pub(crate) fn extended(session: &'s Session<'_>, request: &ExtendedRequest) -> Option<Box<Self>> {
-        Audited::begin(session, session.caller(), || Subject::of_extended(session, request))
-    }
-
-    pub(crate) fn destruction(session: &'s Session<'_>, span: &Span) -> Option<Box<Self>> {
-        Audited::begin(session, session.caller(), || Some(Subject::destruction(session, "UnsafeDestroyRange", span)))
-    }
-
-    /// Records `work` that makes its changes with the store's own rights, and not through [`Session::call`].
-    pub(crate) async fn around<T>(
-        session: &Session<'_>,
-        method: &str,
-        arguments: Vec<(&'static str, String)>,
-        work: impl Future<Output = Result<T, Status>>,
-    ) -> Result<T, Status> {
-        let audited = Audited::administration(session, session.caller(), method, arguments);
-        let result = work.await;
-        if let Some(mut audited) = audited {
-            audited.finish(result.as_ref().map_or_else(Status::code, |_| Code::Ok));
-        }
-        result
-    }
-
-    pub(crate) fn administration(
-        server: &'s Server,
-        caller: &'s Caller,
-        method: &str,
-        arguments: Vec<(&'static str, String)>,
-    ) -> Option<Box<Self>> {
-        Audited::begin(server, caller, || Some(Subject::administration(method, arguments)))
+    pub(crate) fn begin(log: &'s AuditLog, origin: Origin<'s>, subject: Subject) -> Box<Self> {
+        Box::new(Audited { log, origin, subject, result: Some(Code::Unknown) })
     }
 
     pub(crate) fn finish(&mut self, code: Code) {
@@ -86,22 +46,23 @@ impl<'s> Audited<'s> {
         });
     }
 
-    pub(crate) fn finish_request(&mut self, result: &Result<Result<Response, Error>, Denied>) {
+    /// `None` stands for a request that was denied.
+    pub(crate) fn finish_request(&mut self, result: Option<&Result<Response, Error>>) {
         self.result = match result {
-            Err(Denied(_)) => Some(Code::PermissionDenied),
-            Ok(Err(
+            None => Some(Code::PermissionDenied),
+            Some(Err(
                 Error::NotLeader { .. }
                 | Error::EpochNotMatch { .. }
                 | Error::RangeNotFound { .. }
                 | Error::KeyNotInRange { .. }
                 | Error::StoreNotMatch { .. },
             )) => None,
-            Ok(Err(error)) => Some(code_of(error)),
-            Ok(Ok(response)) if self.subject.is_inquiry => is_rollback(response).then_some(Code::Ok),
-            Ok(Ok(Response::Txn(Reply::Refused(_)) | Response::Swapped { done: false, .. })) => Some(Code::Aborted),
-            Ok(Ok(_)) => Some(Code::Ok),
+            Some(Err(error)) => Some(code_of(error)),
+            Some(Ok(response)) if self.subject.is_inquiry => is_rollback(response).then_some(Code::Ok),
+            Some(Ok(Response::Txn(Reply::Refused(_)) | Response::Swapped { done: false, .. })) => Some(Code::Aborted),
+            Some(Ok(_)) => Some(Code::Ok),
         };
-        if let Ok(Ok(Response::Txn(Reply::Prewritten { committed: Some(commit), .. }))) = result {
+        if let Some(Ok(Response::Txn(Reply::Prewritten { committed: Some(commit), .. }))) = result {
             self.subject.arguments.push(("commit", commit.to_string()));
         }
     }
@@ -131,7 +92,7 @@ impl Drop for Audited<'_> {
     fn drop(&mut self) {
         let Some(result) = self.result else { return };
         self.log.record(&Entry {
-            origin: self.caller.origin(self.server),
+            origin: self.origin,
             method: &self.subject.method,
             changes: self.subject.changes.as_deref(),
             arguments: &self.subject.arguments,

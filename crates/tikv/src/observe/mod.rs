@@ -10,10 +10,10 @@ use kontiki_rpc_server::observe::Origin;
 use kontiki_shards::{Operation, Raw, Request, Scope, Space};
 use kontiki_txn::Read;
 
-use crate::access::Caller;
 use crate::shared::Server;
 
 pub(crate) use audited::Audited;
+pub(crate) use subject::Subject;
 
 /// The length of a keyspace's prefix: a letter and a number.
 const PREFIX_BYTES: usize = 4;
@@ -69,7 +69,7 @@ fn first_raw_key(raw: &Raw) -> Option<&Bytes> {
 }
 
 /// Adds a finished call to the running samples. A keyspace takes the place of a tenant.
-pub(crate) fn count(server: &Server, caller: &Caller, key: Option<&Key>, bytes: usize) {
-    let origin = Origin { tenant: key.and_then(|key| key.keyspace.as_deref()), ..caller.origin(server) };
+pub(crate) fn count(server: &Server, origin: Origin<'_>, key: Option<&Key>, bytes: usize) {
+    let origin = Origin { tenant: key.and_then(|key| key.keyspace.as_deref()), ..origin };
     server.observers.busiest.count(|busiest| busiest.count(origin, key.map(|key| &key.bytes[..]), bytes));
 }

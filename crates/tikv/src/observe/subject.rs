@@ -14,7 +14,7 @@ const PUT: Kind = Kind::Put { lease: 0 };
 const DELETE: Kind = Kind::Delete { range_end: Bytes::new(), deleted: None };
 
 /// A request has the name of TiKV's method, even if it has arrived in Kontiki's own call.
-pub(super) struct Subject {
+pub(crate) struct Subject {
     pub(super) method: String,
     pub(super) changes: Option<Vec<Change>>,
     pub(super) arguments: Vec<(&'static str, String)>,
@@ -23,7 +23,7 @@ pub(super) struct Subject {
 }
 
 impl Subject {
-    pub(super) fn administration(method: &str, arguments: Vec<(&'static str, String)>) -> Subject {
+    pub(crate) fn administration(method: &str, arguments: Vec<(&'static str, String)>) -> Subject {
         Subject { method: method.to_owned(), changes: None, arguments, is_inquiry: false }
     }
 
@@ -46,7 +46,7 @@ impl Subject {
         self
     }
 
-    pub(super) fn of_extended(server: &Server, request: &ExtendedRequest) -> Option<Subject> {
+    pub(crate) fn of_extended(server: &Server, request: &ExtendedRequest) -> Option<Subject> {
         match request {
             ExtendedRequest::ChangeKeyspace(id, change, _) => {
                 let name = server.store.keyspace_name(*id).unwrap_or_else(|| id.to_string());
@@ -65,12 +65,12 @@ impl Subject {
         }
     }
 
-    pub(super) fn destruction(server: &Server, method: &str, span: &Span) -> Subject {
+    pub(crate) fn destruction(server: &Server, method: &str, span: &Span) -> Subject {
         Subject::of_keys(method, deletions(server, TXN, span))
     }
 
     /// `None` if the request is not audited.
-    pub(super) fn of(server: &Server, request: &Request) -> Option<Subject> {
+    pub(crate) fn of(server: &Server, request: &Request) -> Option<Subject> {
         match request {
             Request::Range(target, operation) => {
                 let of_range = |method| Subject::administration(method, vec![("range", target.range.to_string())]);

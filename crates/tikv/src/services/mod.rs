@@ -22,7 +22,7 @@ use crate::envelope;
 use crate::grpc::{Frame, decode};
 use crate::introduction::Introduction;
 use crate::method::Method;
-use crate::observe::{self, Audited, Key};
+use crate::observe::{self, Key, Subject};
 use crate::services::keys::{at_range, range_call, whole};
 use crate::services::outcome::Outcome;
 use crate::services::placement::{members, regions, safe_points};
@@ -43,7 +43,7 @@ pub(crate) async fn answer(
     let mut outcome = admit(server, caller, method, request, first_key.as_deref()).await;
     let bytes = outcome.as_ref().map_or(0, |outcome| outcome.frame.message().len());
     if let Some(first_key) = first_key {
-        observe::count(server, caller, first_key.get(), request_bytes + bytes);
+        observe::count(server, caller.origin(server), first_key.get(), request_bytes + bytes);
     }
     let mut room = share.unsent.room(bytes);
     if let (None, Some(request)) = (&room, again) {
@@ -217,7 +217,8 @@ async fn own_call(
 }
 
 async fn rescue(server: &Server, caller: &Caller, step: Step) -> Result<(), Error> {
-    let audited = Audited::administration(server, caller, "Recover", vec![("step", format!("{step:?}"))]);
+    let audited =
+        caller.audit(server, || Some(Subject::administration("Recover", vec![("step", format!("{step:?}"))])));
     let result = server.store.rescue(step).await;
     if let Some(mut audited) = audited {
         audited.finish_with(true, &result);

@@ -6,7 +6,7 @@ mod share;
 
 use std::sync::Arc;
 
-use kontiki_rpc_server::observe::Observers;
+use kontiki_rpc_server::observe::{AuditLog, Observers};
 use kontiki_rpc_server::{ConnectionCounters, Serving};
 use kontiki_shards::{Client, Store};
 use kontiki_tls::{Acceptor, Connector};
@@ -17,10 +17,19 @@ pub(crate) use share::{OpenRequests, Share};
 
 use crate::grpc::Budget;
 use crate::remote::Remote;
-use crate::serve::Oversight;
 
 /// Memory for the large requests and responses of all connections.
 const LARGE_REQUESTS_BYTES: usize = 512 << 20;
+
+/// Who may use a new cluster, and where its use is recorded.
+#[doc(hidden)]
+#[derive(Debug, Default)]
+pub struct Oversight {
+    /// The common name of the only client that is admitted until permissions exist.
+    pub initial_administrator: Option<String>,
+    /// Records writes and administration.
+    pub audit: Option<Arc<AuditLog>>,
+}
 
 /// The server of one store.
 pub(crate) struct Server {

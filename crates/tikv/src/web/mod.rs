@@ -29,7 +29,7 @@ use serde_json::{Value, json};
 use tonic::Code;
 
 use crate::access::{Caller, Denied};
-use crate::observe::Audited;
+use crate::observe::{Audited, Subject};
 use crate::shared::Server;
 use responses::{Refusal, expect};
 
@@ -73,7 +73,8 @@ fn audit<'s>(server: &'s Server, caller: &'s Caller, request: &Request<Bytes>) -
         _ => None,
     };
     let arguments = ["action", "range", "store", "from", "to", "on", "name", "state"].into_iter().filter_map(field);
-    Audited::administration(server, caller, &format!("{} {path}", request.method()), arguments.collect())
+    let method = format!("{} {path}", request.method());
+    caller.audit(server, || Some(Subject::administration(&method, arguments.collect())))
 }
 
 fn is_read(request: &Request<Bytes>) -> bool {

@@ -14,7 +14,7 @@ use tonic::Status;
 
 use crate::access::Session;
 use crate::convert;
-use crate::observe::Audited;
+use crate::observe::Subject;
 use crate::services::keys::keyspace::confine;
 use crate::services::keys::range_call::{RangeCall, check_cluster, span};
 use crate::services::outcome::{mismatch, status};
@@ -85,7 +85,7 @@ pub(crate) async fn destroy(
     request: pb::UnsafeDestroyRangeRequest,
 ) -> Result<pb::UnsafeDestroyRangeResponse, Status> {
     let span = Span::new(request.start_key, request.end_key);
-    let audited = Audited::destruction(server, &span);
+    let audited = server.audit(|| Some(Subject::destruction(server, "UnsafeDestroyRange", &span)));
     let destroyed = async {
         check_cluster(server, &request.context.unwrap_or_default())?;
         if span.start.is_empty() || span.end.is_empty() {

@@ -11,7 +11,6 @@ use tonic::Status;
 
 use crate::access::Session;
 use crate::convert::{leader, region};
-use crate::observe::Audited;
 use crate::services::outcome::{ask, check_bounds, mismatch, status};
 use crate::services::placement::header::{checked, failed};
 
@@ -171,7 +170,7 @@ pub(crate) async fn split(
     request: pdpb::SplitRegionsRequest,
 ) -> Result<pdpb::SplitRegionsResponse, Status> {
     let arguments = vec![("keys", request.split_keys.len().to_string())];
-    Audited::around(server, "SplitRegions", arguments, split_at_keys(server, request)).await
+    server.audit_work("SplitRegions", arguments, split_at_keys(server, request)).await
 }
 
 async fn split_at_keys(

@@ -14,7 +14,6 @@ use prost::Message as _;
 use tonic::Status;
 
 use crate::access::Session;
-use crate::observe::Audited;
 use crate::services::outcome::status;
 use crate::services::placement::header::checked;
 
@@ -62,7 +61,7 @@ pub(crate) async fn advance(
     wanted: Timestamp,
 ) -> Result<Timestamp, Status> {
     let work = collect_up_to(server, keyspace, wanted);
-    Audited::around(server, "AdvanceGCSafePoint", arguments(server, keyspace, wanted), work).await
+    server.audit_work("AdvanceGCSafePoint", arguments(server, keyspace, wanted), work).await
 }
 
 /// What the audit log records about a change of a safe point.
@@ -120,7 +119,7 @@ async fn set_hold(
     };
     let mut arguments = arguments(server, keyspace, Timestamp(wanted));
     arguments.extend([("service", service.escape_ascii().to_string()), ("ttl", ttl.to_string())]);
-    let states = Audited::around(server, "UpdateServiceGCSafePoint", arguments, work).await?;
+    let states = server.audit_work("UpdateServiceGCSafePoint", arguments, work).await?;
     Ok(states.into_iter().max_by_key(|state| state.lowest().safe_point).expect("there is a scope"))
 }
 
@@ -176,7 +175,7 @@ pub(crate) async fn announce(
             try_join_all(scopes.into_iter().map(|scope| server.store.announce_safe_point_in(scope, target)));
         Ok((old, announced.await.map_err(status)?.into_iter().min().unwrap_or_default().max(old)))
     };
-    let (old, new) = Audited::around(server, "AdvanceTxnSafePoint", arguments(server, keyspace, target), work).await?;
+    let (old, new) = server.audit_work("AdvanceTxnSafePoint", arguments(server, keyspace, target), work).await?;
     let describe =
         |hold: &Hold| format!("service {:?} is holding the safe point at {}", barrier_id(hold), hold.safe_point);
     let blocker = match new < target {
