@@ -91,11 +91,8 @@ fn the_audit_log_and_top_name_the_client_in_the_sharded_store() {
     cluster.shell.until(r#"grep '"setting":"1073741824"' audit-m?"#, |is_found, _| is_found);
     assert_eq!(record(&cluster, "BackupNow", "OK")["certificate"], "admin");
     let relay = Relay::start(&cluster);
-    relay.request("POST", "/SECRET/pd/api/v2/keyspaces", r#"{"name":"no name","config":{"password":"secret-word"}}"#);
-    assert_eq!(
-        record(&cluster, "POST /pd/api/v2/keyspaces", "InvalidArgument")["arguments"],
-        json!({ "name": "no name" })
-    );
+    relay.request("POST", "/SECRET/pd/api/v2/keyspaces", r#"{"name":"bank","config":{"password":"secret-word"}}"#);
+    assert_eq!(record(&cluster, "POST /pd/api/v2/keyspaces", "OK")["arguments"], json!({ "name": "bank" }));
     cluster.shell.refused("grep -e secret- -e unlisted audit-m?");
 
     let _load =

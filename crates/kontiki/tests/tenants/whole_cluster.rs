@@ -201,7 +201,8 @@ async fn a_tenants_change_log_fills_the_gap_in_a_volume_that_comes_back() {
 async fn a_copy_does_not_take_the_originals_later_changes_for_its_own() {
     let directory = tempfile::tempdir().unwrap();
     let (destination, from) = (directory.path(), directory.path().display());
-    let original = Site::start(1, &[&format!("--backup-to={from}"), "--backup-changes-interval=1s"]).await;
+    let original =
+        Site::start(1, &[&format!("--backup-to={from}"), "--backup-changes-interval=1s", OUTLASTS_PAUSE]).await;
     original.told("tenant create shop");
     for value in ["first", "common"] {
         original.insists(&format!("ctl --tenant shop put key {value}"));
@@ -273,6 +274,10 @@ async fn copy_aside(site: &mut Site) -> PathBuf {
     site.cluster.start_all().await;
     aside
 }
+
+/// On a busy machine, a member is paused for seconds while its volume is copied. If it stepped down for that, its new term
+/// would make the copy diverge in every tenant.
+const OUTLASTS_PAUSE: &str = "--election-timeout=20s";
 
 /// The same without a restart, after which the member would save the settings again.
 fn snapshot_volume(site: &Site) -> PathBuf {
@@ -365,7 +370,7 @@ async fn a_backup_of_one_tenant_neither_joins_nor_breaks_a_backup_of_the_whole_c
 
 /// An original with the tenants `shop` and `other` that has saved everything, and a running copy without scheduled backups.
 async fn original_and_copy(destination: &Path) -> (Site, Site) {
-    let original = Site::start(1, &[&format!("--backup-to={}", destination.display()), OFTEN]).await;
+    let original = Site::start(1, &[&format!("--backup-to={}", destination.display()), OFTEN, OUTLASTS_PAUSE]).await;
     for tenant in ["other", "shop"] {
         original.told(&format!("tenant create {tenant}"));
         original.insists(&format!("ctl --tenant {tenant} put key common"));
@@ -421,7 +426,7 @@ async fn the_settings_of_a_copy_do_not_claim_or_hide_the_originals_later_changes
 
 /// A cluster that has saved the tenant `shop`, a copy of its volume, and the value of `--cluster` for its first branch.
 async fn saved_and_copied(destination: &Path) -> (Site, PathBuf, String) {
-    let site = Site::start(1, &[&format!("--backup-to={}", destination.display()), OFTEN]).await;
+    let site = Site::start(1, &[&format!("--backup-to={}", destination.display()), OFTEN, OUTLASTS_PAUSE]).await;
     site.told("tenant create shop");
     put_both(&site, "common");
     until_saved(&site, destination, "shop");
@@ -548,14 +553,22 @@ async fn a_copy_that_has_deleted_a_tenant_does_not_inherit_the_originals_changes
         shop.is_some_and(|it| it["deleted_ms"].is_null() && it["branch"].as_u64() > Some(originals))
     });
     // A new branch of the settings names the default tenant's branch a moment after its first file.
-    until_named(destination, std::fs::read_dir(destination.join("tenant-settings")).unwrap().count() as u32);
+    // That is a new branch too only if the copy was still comparing its tenants.
+    let is_record = |file: &PathBuf| file.file_name().unwrap().to_string_lossy().starts_with("default-");
+    until("all settings name a branch", || {
+        let mut branches = std::fs::read_dir(destination.join("tenant-settings")).unwrap();
+        branches.all(|branch| files(&branch.unwrap().path()).iter().any(is_record))
+    });
     until("the tenant is saved again", || run(destination, &["backup", "verify", "--all", "--from", "."]).0.success());
     copy.cluster.kill(0);
     let mut restored = 0;
     for branch in std::fs::read_dir(destination.join("tenant-settings")).unwrap() {
         let mut new = Site::prepare(1, &[]);
-        let branch = branch.unwrap().file_name();
-        if restore(&new, 0, destination, &["--cluster", branch.to_str().unwrap()]).unwrap().contains("Tenant shop") {
+        let branch = branch.unwrap();
+        let tenants = branch.file_name().into_string().unwrap();
+        let default = if branch.path().join("default-1").exists() { tenants.trim_end_matches("-2") } else { &tenants };
+        let report = restore(&new, 0, destination, &["--cluster", default, "--tenants-of", &tenants]).unwrap();
+        if report.contains("Tenant shop") {
             new.cluster.start_all().await;
             assert_eq!(new.get("shop", "key"), "common");
             restored += 1;
@@ -581,7 +594,7 @@ async fn a_corrupt_tenant_directory_does_not_stop_the_backups_of_the_default_ten
 async fn a_copy_from_before_the_first_tenant_does_not_continue_the_default_tenant() {
     let directory = tempfile::tempdir().unwrap();
     let destination = directory.path();
-    let mut site = Site::start(1, &[&format!("--backup-to={}", destination.display()), OFTEN]).await;
+    let mut site = Site::start(1, &[&format!("--backup-to={}", destination.display()), OFTEN, OUTLASTS_PAUSE]).await;
     site.insists("ctl put key common");
     until_default_reaches(destination, 2);
     let aside = snapshot_volume(&site);
