@@ -8,11 +8,12 @@ import argparse
 import statistics
 import subprocess
 import tempfile
+import time
 from contextlib import ExitStack
 from pathlib import Path
 
 ROUND_SECONDS = 5
-FIRST_PORT = 35100
+FIRST_PORT = 25100
 
 
 class Cluster:
@@ -42,6 +43,14 @@ class Cluster:
         self.stack.callback(process.kill)
         return process
 
+    def warm_up(self) -> None:
+        deadline = time.monotonic() + 30
+        while subprocess.run(["kontiki", "status", self.profile], check=False, capture_output=True).returncode != 0:
+            if time.monotonic() > deadline:
+                raise SystemExit("a cluster has not become healthy")
+            time.sleep(0.2)
+        subprocess.run(["kontiki", "bench", "put", self.profile, "--seconds=2"], check=True, stdout=subprocess.DEVNULL)
+
     def ticks(self) -> int:
         """The user and system time of all members."""
         stats = (Path(f"/proc/{member.pid}/stat").read_text().split() for member in self.members)
@@ -69,13 +78,12 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--members", type=int, default=3)
     parser.add_argument("--rate", type=int, default=6000, help="puts per second for each cluster")
-    parser.add_argument("--rounds", type=int, default=24)
+    parser.add_argument("--rounds", type=int, default=10)
     options = parser.parse_args()
     with ExitStack() as stack:
         clusters = [Cluster(stack, options.members, is_observed) for is_observed in (False, True)]
         for cluster in clusters:
-            warm_up = ["bench", "put", cluster.profile, "--seconds=3", "--dial-timeout=30s"]
-            subprocess.run(["kontiki", *warm_up], check=True, capture_output=True)
+            cluster.warm_up()
         # The clusters take turns in starting first.
         added = [measure_round(clusters[:: (-1) ** number], options.rate) for number in range(options.rounds)]
     error = statistics.stdev(added) / len(added) ** 0.5
