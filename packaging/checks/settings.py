@@ -86,6 +86,8 @@ SAMPLES = {
     "feature-gates": plain("StopGRPCServiceOnDefrag=true"),
     "initial-cluster-token": [quoted("a: b # {{ c }} $(POD_NAME) $$ 'd'"), quoted("12345678901234567890")],
     "enable-log-rotation": plain("true"),
+    "audit-log-file": [Value("stdout", "stdout")],
+    "audit-log-prefixes": [Value("[orders/, config/]", "orders/,config/")],
     "log-outputs": [Value("[stderr, /var/lib/kontiki/log]", "stderr,/var/lib/kontiki/log")],
     "log-rotation-config-json": [quoted('{"maxsize": 5}'), Value('{"maxsize": 5}', '{"maxsize":5}')],
     "quota-backend-bytes": plain("0", "-1", "8589934592"),
