@@ -111,7 +111,8 @@ fn deletions(server: &Server, letter: Option<u8>, span: &Span) -> Vec<Change> {
     let Key { keyspace, bytes } = Key::of(server, Some(letter), &span.start);
     let own = Scope::keyspace_of(letter, &span.start).map(|number| Scope::span(letter, number));
     if let Some(own) = own.filter(|own| keyspace.is_some() && own.covers(span)) {
-        let end = if span.end == own.end { Bytes::new() } else { span.end.slice(PREFIX_BYTES..) };
+        // An end without the prefix is after all keys of the keyspace, and may be shorter than the prefix.
+        let end = if span.end.starts_with(&own.start) { span.end.slice(PREFIX_BYTES..) } else { Bytes::new() };
         return vec![Change { keyspace, key: bytes, kind: until(end) }];
     }
     let in_keyspaces = Span::with_prefix(&[letter]).intersect(span).is_some();
