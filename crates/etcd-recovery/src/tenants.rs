@@ -50,7 +50,7 @@ use change_logs::{Activity, ChangeLogs};
 pub use choice::{Candidate, ChoiceError, Origin, Owner, TenantBackups};
 pub use comparison::Comparison;
 use directories::{Directories, Selected};
-pub use directories::{branch_name, directory};
+pub use directories::{branch_name, directory, saved_directory};
 pub use member::Member;
 
 /// How often the member goes through its tenants.

@@ -23,6 +23,13 @@ const RECEIPTS_READ_MAX: usize = 3;
 pub struct Found(Vec<BackupToken>);
 
 impl Found {
+    /// Those that a directory's last writers have left.
+    pub fn in_directory(repository: &Repository, backups: &Backups) -> Result<Found, BackupError> {
+        let Found(mut tokens) = Found::in_claims(repository)?;
+        tokens.extend(Found::in_newest_backup(repository, backups).0);
+        Ok(Found(tokens))
+    }
+
     /// Those of the claims.
     pub fn in_claims(repository: &Repository) -> Result<Found, BackupError> {
         Claim::tokens(repository).map(Found)

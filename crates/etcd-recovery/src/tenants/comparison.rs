@@ -25,6 +25,7 @@ use super::settings::{NO_BRANCH, SavedSettings};
 use super::settings_saving::{self, Written};
 use crate::bug::{self, planted};
 use crate::error::BackupError;
+use crate::legacy::tokens::Found;
 use crate::repository::Repository;
 
 /// A tenant that cannot be compared for this long counts as different, so that it does not stop the backups of all others.
@@ -240,8 +241,16 @@ impl Comparison {
 fn descends(directories: &Directories<'_>, branch: u32) -> Result<bool, BackupError> {
     let Directories { member, host, record } = *directories;
     let repository = directories.of_branch(branch);
+    let places = repository.heads().last_places()?;
+    if places.is_empty() {
+        // Tokens show only some copies, so a restore also warns of a directory without heads.
+        let found = Found::in_directory(&repository, &repository.backups()?)?;
+        // After this, the member knows the token of every listed file that this cluster has written.
+        member.process().wait(host.catch_up())??;
+        return Ok(!found.has_foreign(&directories.tokens()));
+    }
     let known = host.replica(record.id).saved_place.map(History::ending_at).unwrap_or_default();
-    if known.descends_from(&repository.heads().last_places()?) {
+    if known.descends_from(&places) {
         return Ok(true);
     }
     let open = member.process().wait(host.visit(Arc::clone(record)))??;

@@ -24,6 +24,7 @@ use kontiki_store::{RestoreOptions, Restored, SnapshotError, SnapshotFile};
 use serde_json::Value;
 
 use super::location::Location;
+use crate::restore_target::warn_of_ambiguous_tenants;
 use crate::tenant::{backups, omissions, restore_all};
 
 // The other tenants of the restored cluster.
@@ -100,6 +101,10 @@ impl Tenants {
 
         let mut served: Vec<&SavedTenant> = settings.served().filter(|it| !flags.except.contains(&it.name)).collect();
         served.sort_by_key(|tenant| &tenant.name);
+        // Without a target, the settings name every file.
+        if target.is_some() {
+            warn_of_ambiguous_tenants(&destination, Some(&found.repository), &served);
+        }
         let names: BTreeSet<String> = served.iter().map(|tenant| tenant.name.clone()).collect();
         let range = port_range_of(flags, location)?;
         let mut failed: BTreeSet<String> = unlisted.into_keys().collect();

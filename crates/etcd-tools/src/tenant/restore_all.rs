@@ -21,6 +21,7 @@ use tokio::runtime::Runtime;
 
 use super::restore::RestoreFlags;
 use super::{backups, omissions};
+use crate::restore_target::warn_of_ambiguous_tenants;
 use crate::tenants::upload::Restore;
 use crate::tenants::{Admin, show};
 
@@ -103,6 +104,7 @@ pub fn run(runtime: &Runtime, admin: &Admin, flags: &RestoreFlags, as_json: bool
     tenants.sort_by_key(|tenant| &tenant.name);
     // Stale settings may list a tenant that has been replaced since.
     tenants.retain(|tenant| !failed.contains_key(&tenant.name));
+    warn_of_ambiguous_tenants(&restorer.destination, None, &tenants);
     let mut newest_ms = 0;
     let mut restored = Vec::new();
     let mut skipped = Vec::new();

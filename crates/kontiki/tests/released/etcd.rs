@@ -1,13 +1,15 @@
 //! The etcd store's data directories, snapshots and encrypted backups, as releases since 0.1.2 wrote them.
 
+use std::path::{Path, PathBuf};
+
 use super::fixture::{FROM_BACKUPS, Fixture};
-use crate::support::Cluster;
+use crate::support::{Cluster, until};
 
 const ROOT: &str = "--user=root:rootpw";
 
 /// Starts the members on their recorded data directories.
-async fn started(fixture: &Fixture) -> Cluster {
-    let mut cluster = Cluster::prepare(3, &[]);
+async fn started(fixture: &Fixture, flags: &[&str]) -> Cluster {
+    let mut cluster = Cluster::prepare(3, flags);
     for index in 0..cluster.size() {
         std::fs::rename(fixture.data_dir(index), cluster.data_dir(index)).unwrap();
     }
@@ -29,7 +31,7 @@ async fn restored(fixture: &Fixture, command: &str) -> Cluster {
 #[tokio::test(flavor = "multi_thread")]
 async fn released_members_keep_their_keys_users_leases_and_tenants() {
     for fixture in Fixture::all("etcd") {
-        let mut cluster = started(&fixture).await;
+        let mut cluster = started(&fixture, &[]).await;
         // Each member answers from its own state.
         for endpoint in cluster.endpoints() {
             for queries in ["default tenant", "shop", "other tenants"] {
@@ -78,7 +80,7 @@ async fn released_encrypted_backups_restore_a_point_in_time_and_a_tenant() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_released_standby_catches_up_and_is_promoted() {
     for fixture in Fixture::since("0.1.3", "etcd") {
-        let cluster = started(&fixture).await;
+        let cluster = started(&fixture, &[]).await;
         for endpoint in cluster.endpoints() {
             fixture.assert_matches("standby", &endpoint);
         }
@@ -95,8 +97,41 @@ async fn released_backups_restore_all_tenants_with_their_settings_and_change_log
     for fixture in Fixture::since("0.1.3", "etcd") {
         let cluster = restored(&fixture, &format!("backup restore {FROM_BACKUPS}")).await;
         let endpoint = cluster.client_url(0);
-        fixture.run(&format!("tenant restore --all {FROM_BACKUPS} {ROOT} --endpoints={endpoint}"));
+        let warnings = fixture.warnings(&format!("tenant restore --all {FROM_BACKUPS} {ROOT} --endpoints={endpoint}"));
+        assert!(warnings.contains("locked, shop, standby together with the other tenants"), "{warnings}");
+        let warnings = fixture.warnings(&format!("backup restore --all {FROM_BACKUPS} --without-ports --data-dir=all"));
+        assert!(warnings.contains("default, locked, shop, standby together with the other tenants"), "{warnings}");
         fixture.assert_matches("shop", &endpoint);
         fixture.assert_matches("shop's settings", &endpoint);
     }
+}
+
+fn entries(directory: &Path) -> Vec<PathBuf> {
+    std::fs::read_dir(directory).into_iter().flatten().map(|entry| entry.unwrap().path()).collect()
+}
+
+/// Below feature level 1, only a token shows that a copy has written to the directory of a dormant tenant.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copys_token_in_one_tenants_directory_moves_the_whole_cluster_to_a_new_branch() {
+    let fixture = Fixture::since("0.1.3", "etcd").next().unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let destination = directory.path();
+    let to = format!("--backup-to={}", destination.display());
+    let mut cluster = started(&fixture, &["--hold-feature-level", &to, "--backup-changes-interval=1s"]).await;
+    fixture.retry(&format!("ctl --tenant=shop put 0 new --endpoints={}", cluster.client_url(0)));
+    let claim = || {
+        let mut claims =
+            entries(&destination.join("tenants/shop")).into_iter().flat_map(|it| entries(&it.join("claims")));
+        claims.find(|claim| claim.extension().is_none())
+    };
+    let branches = || entries(&destination.join("tenant-settings")).len();
+    until("the tenant and the settings are saved", || claim().is_some() && branches() > 0);
+    (0..cluster.size()).for_each(|index| cluster.kill(index));
+    assert_eq!(branches(), 1);
+
+    let own = claim().unwrap();
+    let (serial, _nonce) = own.to_str().unwrap().rsplit_once('-').unwrap();
+    std::fs::copy(&own, format!("{serial}-12345678")).unwrap();
+    cluster.start_all().await;
+    until("the settings have moved", || branches() == 2);
 }
