@@ -111,13 +111,17 @@ fn deletions(server: &Server, letter: Option<u8>, span: &Span) -> Vec<Change> {
     let Key { keyspace, bytes } = Key::of(server, Some(letter), &span.start);
     let own = Scope::keyspace_of(letter, &span.start).map(|number| Scope::span(letter, number));
     if let Some(own) = own.filter(|own| keyspace.is_some() && own.covers(span)) {
-        // An end without the prefix is after all keys of the keyspace, and may be shorter than the prefix.
-        let end = if span.end.starts_with(&own.start) { span.end.slice(PREFIX_BYTES..) } else { Bytes::new() };
-        return vec![Change { keyspace, key: bytes, kind: until(end) }];
+        return vec![Change { keyspace, key: bytes, kind: until(end_within(&own, &span.end)) }];
     }
     let in_keyspaces = Span::with_prefix(&[letter]).intersect(span).is_some();
     let all = Change { keyspace: Some("*".to_owned()), key: Bytes::new(), kind: until(Bytes::new()) };
     [whole].into_iter().chain(in_keyspaces.then_some(all)).collect()
+}
+
+/// The end of a span as the keyspace's clients know it. An end without the keyspace's prefix is after all of its keys, and may be
+/// shorter than the prefix.
+fn end_within(keyspace: &Span, end: &Bytes) -> Bytes {
+    if end.starts_with(&keyspace.start) { end.slice(PREFIX_BYTES..) } else { Bytes::new() }
 }
 
 fn of_raw(server: &Server, letter: Option<u8>, raw: &Raw) -> Option<Subject> {
@@ -218,4 +222,17 @@ fn of_order(order: &Steer) -> Subject {
         Steer::Restore { timestamp, .. } => ("Restore", vec![("timestamp", timestamp.to_string())]),
     };
     Subject::administration(method, arguments)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_end_of_a_deleted_range_may_be_shorter_than_the_keyspaces_prefix() {
+        let keyspace = Scope::span(b'r', 0xff);
+        for (end, within) in [(&b"r\0\0\xffkey"[..], "key"), (b"r\0\x01\0", ""), (b"r\0\x01", "")] {
+            assert_eq!(end_within(&keyspace, &Bytes::from_static(end)), within);
+        }
+    }
 }
