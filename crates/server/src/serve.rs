@@ -88,6 +88,8 @@ pub struct IdentityOptions {
     pub administrators: BTreeSet<String>,
     /// Reject requests for the data of the default tenant.
     pub requires_tenant: bool,
+    /// In the tenant API, a certificate names a user only together with the channel binding.
+    pub requires_channel_binding: bool,
     /// The common names that the peer port is limited to. They cannot be bound to a tenant.
     pub peer_names: BTreeSet<String>,
     /// A client on this machine that presents this token is an administrator, and the user `root`.
@@ -117,7 +119,8 @@ pub async fn serve_with_tenants(
 fn begin(store: Store, mut options: ServerOptions, tenants: TenantOptions) -> Result<Serving, ServeError> {
     let mut serving = Serving::default();
     let metrics = Metrics::new(options.extensive_metrics, serving.counters());
-    let IdentityOptions { administrators, requires_tenant, peer_names, local_token } = tenants.identity;
+    let IdentityOptions { administrators, requires_tenant, requires_channel_binding, peer_names, local_token } =
+        tenants.identity;
     if let Some(tenants) = store.tenants().filter(|_| !administrators.is_empty()) {
         tenants.set_strict();
     }
@@ -130,6 +133,7 @@ fn begin(store: Store, mut options: ServerOptions, tenants: TenantOptions) -> Re
         administrators,
         peer_names,
         requires_tenant,
+        requires_channel_binding,
         ..settings(&options)
     };
     let server = Arc::new(Server::new(store, settings, metrics, serving.stopping()));
@@ -193,6 +197,7 @@ pub(crate) fn settings(options: &ServerOptions) -> Settings {
         administrators: BTreeSet::new(),
         peer_names: BTreeSet::new(),
         requires_tenant: false,
+        requires_channel_binding: false,
         acceptors: listeners.filter_map(|listener| listener.tls.clone()).collect(),
     }
 }

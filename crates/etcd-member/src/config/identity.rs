@@ -1,4 +1,4 @@
-//! The flags `--admin-cert-cn`, `--enable-auth` and `--require-tenant`, and what strict identity mode needs from the TLS flags.
+//! The flags that say which clients may use what, and what strict identity mode needs from the TLS flags.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -19,6 +19,8 @@ pub struct IdentitySettings {
     pub administrators: BTreeSet<String>,
     /// Reject requests for the data of the default tenant.
     pub requires_tenant: bool,
+    /// In the tenant API, a certificate names a user only together with the channel binding.
+    pub requires_channel_binding: bool,
     /// Enable authentication at startup, with the administrators as its first users.
     pub enables_auth: bool,
 }
@@ -36,7 +38,12 @@ impl IdentitySettings {
         if enables_auth && administrators.is_empty() {
             return Err(value_error("enable-auth", "requires --admin-cert-cn, which names the first users"));
         }
-        Ok(IdentitySettings { administrators, requires_tenant: settings.switch("require-tenant"), enables_auth })
+        Ok(IdentitySettings {
+            administrators,
+            requires_tenant: settings.switch("require-tenant"),
+            requires_channel_binding: settings.switch("require-channel-binding"),
+            enables_auth,
+        })
     }
 
     /// In strict identity mode, checks that every client can present a certificate.

@@ -98,6 +98,7 @@ impl Member {
             local_token: token,
             administrators: config.identity.administrators.clone(),
             requires_tenant: config.identity.requires_tenant,
+            requires_channel_binding: config.identity.requires_channel_binding,
             peer_names: config.peer_tls.allowed_cn.iter().cloned().collect(),
         };
         let tenants = TenantOptions {

@@ -2,8 +2,13 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use kontiki_tls::Connector;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+use super::init_files::administrator;
 use super::page::Section;
 use super::secured::{Kind, PAGE, Secured};
+use crate::support::PATIENCE;
 
 #[test]
 fn a_new_operator_deploys_and_operates_the_etcd_store() {
@@ -39,6 +44,9 @@ fn follow(kind: Kind) {
 
     cluster.connect_application();
     only_granted_access_works(&cluster, kind);
+    if kind == Kind::Etcd {
+        a_proxy_does_not_lend_its_certificate(&cluster);
+    }
     undo_a_deletion(&cluster);
     cluster.shell.until("kontiki backup now", |is_saved, _| is_saved);
     renew_under_load(&cluster);
@@ -56,6 +64,34 @@ fn only_granted_access_works(cluster: &Secured, kind: Kind) {
     cluster.shell.refused("grep -r hello backups");
     let key_line = "sed -n 2p kontiki-cluster/secrets/*-ca.key";
     cluster.shell.refused(&format!(r#"grep -rF "$({key_line})" kontiki-cluster/members kontiki-cluster/clients"#));
+}
+
+/// A proxy's requests have its certificate and its client's headers, but not the channel binding.
+fn a_proxy_does_not_lend_its_certificate(cluster: &Secured) {
+    let connector = Connector::for_http1(administrator(&cluster.shell)).unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let send = |line: &str, headers: &str, body: &str| {
+        let length = body.len();
+        let request = format!("{line} HTTP/1.0\r\nhost: 127.0.0.1\r\ncontent-length: {length}\r\n{headers}\r\n{body}");
+        runtime.block_on(async {
+            let socket = tokio::net::TcpStream::connect(cluster.address(1)).await.unwrap();
+            let mut stream = connector.connect("127.0.0.1", socket, PATIENCE).await.unwrap();
+            stream.write_all(request.as_bytes()).await.unwrap();
+            let mut response = Vec::new();
+            drop(stream.read_to_end(&mut response).await);
+            String::from_utf8(response).unwrap().split_once("\r\n\r\n").unwrap().1.to_owned()
+        })
+    };
+    let identity = "kontiki-identity: token\r\n";
+    for (line, headers) in [("GET /tenants", ""), ("GET /tenants", identity), ("PUT /tenants/proxied", "")] {
+        let refusal = send(line, headers, "");
+        assert!(refusal.contains("--require-channel-binding"), "{refusal}");
+    }
+    cluster.run("kontiki ctl user add portal:secret; kontiki ctl user grant-role portal root");
+    let login = send("POST /v3/auth/authenticate", identity, r#"{"name":"portal","password":"secret"}"#);
+    let login: serde_json::Value = serde_json::from_str(&login).unwrap();
+    let list = send("GET /tenants", &format!("authorization: {}\r\n", login["token"].as_str().unwrap()), "");
+    assert!(list.contains(r#""tenants":["#), "{list}");
 }
 
 fn undo_a_deletion(cluster: &Secured) {

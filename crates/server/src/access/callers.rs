@@ -8,6 +8,7 @@ use kontiki_store::{Caller, TokenText};
 
 use crate::arrival::{CommonName, FirstHand};
 use crate::grpc;
+use crate::shared::Settings;
 
 /// With this header, an HTTP client asks to be identified as over gRPC. Browsers present their certificate for any site's requests,
 /// but send this header only for the member's own pages, because no CORS response allows it.
@@ -35,6 +36,14 @@ pub(crate) fn web_caller(headers: &HeaderMap, extensions: &Extensions) -> Caller
     }
     let common_name = extensions.get::<FirstHand>().and(extensions.get::<CommonName>());
     Caller { token, common_name: common_name.map(|name| Arc::clone(&name.0)), via_gateway: false }
+}
+
+/// The caller of the tenant API. Unless the member requires the channel binding, the certificate alone names the user, because
+/// released clients send no binding.
+pub(crate) fn tenant_api_caller<B>(settings: &Settings, request: &Request<B>) -> Caller {
+    let caller = caller(request);
+    let is_accepted = !settings.requires_channel_binding || request.extensions().get::<FirstHand>().is_some();
+    Caller { common_name: caller.common_name.filter(|_| is_accepted), ..caller }
 }
 
 /// Whether an HTTP request proves that its sender is the other end of the TLS connection.

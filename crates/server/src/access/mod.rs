@@ -34,7 +34,14 @@ pub(crate) async fn administrator(server: &Server, verb: &http::Method, path: &s
                                                                                            administration request")
         }
     }
-    permitted
+    permitted.map_err(|status| {
+        if !server.settings.requires_channel_binding || errors::cause(&status) != Some(OperationError::UserEmpty) {
+            return status;
+        }
+        let advice = "this member runs with --require-channel-binding, so a certificate alone names no user. Send a \
+                      token, or use `kontiki tenant`";
+        Status::new(status.code(), format!("{}: {advice}", status.message()))
+    })
 }
 
 #[cfg(test)]
@@ -50,7 +57,7 @@ use crate::methods::Method;
 use crate::shared::Server;
 
 pub(crate) use asks::{NeedsPermission, NoRequest};
-pub(crate) use callers::{caller, is_certified, is_first_hand, web_caller};
+pub(crate) use callers::{caller, is_certified, is_first_hand, tenant_api_caller, web_caller};
 use rules::{Rule, rule};
 pub(crate) use standing::Permit;
 

@@ -147,6 +147,8 @@ pub(crate) struct Settings {
     pub(crate) peer_names: BTreeSet<String>,
     /// Reject requests for the data of the default tenant.
     pub(crate) requires_tenant: bool,
+    /// In the tenant API, a certificate names a user only together with the channel binding.
+    pub(crate) requires_channel_binding: bool,
     /// The TLS of all ports.
     pub(crate) acceptors: Vec<Arc<kontiki_tls::Acceptor>>,
 }

@@ -107,7 +107,7 @@ impl Query {
 pub(super) async fn serve(server: &Arc<Server>, request: Request<Body>) -> Response<Body> {
     let operation = Operation::of_request(request.method(), request.uri().path());
     let observation = operation.and_then(|operation| server.observation_of(request.extensions(), operation));
-    let server = &server.observed(access::caller(&request), observation);
+    let server = &server.observed(access::tenant_api_caller(&server.settings, &request), observation);
     if let Some(query) = request.uri().query() {
         server.observe(|call| call.add_argument("query", query.to_owned()));
     }

@@ -34,6 +34,13 @@ pub(super) const CLIENT_TLS: &[Flag] = &[
         "Comma-separated common names (CN) of the administrators' client certificates. Enables strict identity mode, \
          which rejects every client that is neither an administrator nor a tenant. Requires --client-cert-auth",
     ),
+    own(
+        "require-channel-binding",
+        Bool,
+        "false",
+        "In the tenant API, accept a certificate as a user only together with the connection's channel binding, as the \
+         JSON gateway does. Other HTTP clients then need a token, so a proxy does not lend them its certificate's user",
+    ),
     used(
         "client-cert-allowed-hostname",
         List,
