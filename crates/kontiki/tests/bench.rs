@@ -203,3 +203,27 @@ fn groups_survive_a_member_that_fails() {
     let (status, _, err) = run(directory.path(), &["bench", "groups", "--groups", "5", "--active", "6"]);
     assert!(!status.success() && err.contains("--active must be between 1 and the number of groups (5)"), "{err}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_kubernetes_load_writes_what_it_reports_and_spares_the_history_of_others() {
+    let cluster = Cluster::start(1, &[]).await;
+    let before = revision(&cluster).await;
+    let ran = report(&cluster, "kubernetes --nodes 30 --seconds 4 --compaction-interval 1s");
+    let figure = |name: &str| {
+        let figure = ran["figures"].as_array().unwrap().iter().find(|figure| figure["name"] == name);
+        figure.unwrap_or_else(|| panic!("{name} of {ran}"))["value"].as_f64().unwrap() as i64
+    };
+    assert_eq!(["errors", "missing_events", "not_sent"].map(figure), [0; 3], "{ran}");
+    // Twelve heartbeats, a status, and one pod with its five events.
+    assert_eq!(figure("writes"), 12 + 1 + 11);
+    assert_eq!(keys(&cluster).await, figure("objects") + 5 + 1);
+    let compactions = revision(&cluster).await - before - 30 - figure("writes");
+    assert!(figure("compactions") > 0 && (0..=1).contains(&(compactions - figure("compactions"))), "{ran}");
+
+    report(&cluster, "kubernetes --nodes 1 --seconds 0.5 --cleanup");
+    assert_eq!(keys(&cluster).await, 0);
+    let other = kontiki_api::rpc::PutRequest { key: "other".into(), ..Default::default() };
+    cluster.kv(0).put(other).await.unwrap();
+    let (status, _, error) = bench(&cluster, "kubernetes --nodes 1 --seconds 1");
+    assert!(!status.success() && error.contains(r#"outside --prefix, such as "other""#), "{error}");
+}

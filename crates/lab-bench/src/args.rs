@@ -65,6 +65,12 @@ pub struct BenchArgs {
     /// Number of watchers. Each watcher watches all keys
     #[arg(long, default_value_t = 100, value_name = "N")]
     pub watchers: usize,
+    /// Number of Kubernetes nodes. Each has 100 objects, which take about 300 KB
+    #[arg(long, default_value_t = 1_000, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    pub nodes: u32,
+    /// Time between two compactions. Each discards the history from before the previous one
+    #[arg(long, default_value = "5m", value_name = "DURATION", value_parser = goflags::duration)]
+    pub compaction_interval: Duration,
     /// Number of dormant tenants. 0 skips the dormant tenant phase
     #[arg(long, default_value_t = 10_000, value_name = "N")]
     pub tenants: usize,

@@ -19,7 +19,7 @@ first to the last of these keys is deleted at the end, even if the run is interr
 The load is spread over all --endpoints. The report format (--write-out) is simple or json. Ctrl-C stops a run \
 early and prints the results so far.";
 
-const OVERVIEW: &str = "The subcommands from put to lease benchmark a running cluster (the etcd store or etcd itself) \
+const OVERVIEW: &str = "The subcommands from put to kubernetes benchmark a running cluster (the etcd store or etcd itself) \
                         and write keys under bench/. To list the flags of a subcommand, run for example `kontiki bench \
                         put --help`.";
 
@@ -34,6 +34,7 @@ fn own_flags(operation: Operation) -> impl Iterator<Item = &'static str> {
         Operation::Range | Operation::List => [LOAD, "limit"],
         Operation::Mixed => [LOAD, "reads"],
         Operation::Watch => [LOAD, "watchers"],
+        Operation::Kubernetes => ["nodes compaction_interval", "seconds connections prefix cleanup pids"],
         Operation::Groups => {
             ["groups idle active transfers restart splits fault away one_leader", "clients seconds value_size"]
         }
@@ -48,6 +49,8 @@ fn own_flags(operation: Operation) -> impl Iterator<Item = &'static str> {
 fn own_help(operation: Operation, flag: &str) -> Option<&'static str> {
     Some(match (operation, flag) {
         (Operation::Groups, "seconds") => "Duration of the write phase, in seconds [default: 10]",
+        (Operation::Kubernetes, "seconds") => "Duration of the load, in seconds [default: four compaction intervals]",
+        (Operation::Kubernetes, "connections") => "Number of connections, spread over the endpoints [default: 8]",
         (Operation::Shards, "seconds") => "Duration of each phase, in seconds [default: 5]",
         (Operation::Shards, "splits") => "Number of range splits [default: 10000]",
         (Operation::Shards, "keys") => "Number of rows to scan",
@@ -94,7 +97,7 @@ impl Args for BenchCommand {
             });
             let command =
                 Command::new(named.get_name().to_owned()).about(named.get_help().cloned().unwrap_or_default());
-            let writes_keys = own_flags(*operation).any(|id| id == "cleanup");
+            let writes_keys = own_flags(*operation).any(|id| id == "key_size");
             if writes_keys { command.args(own).after_help(LEFT_BEHIND) } else { command.args(own) }
         };
         let subcommands: Vec<Command> = Operation::value_variants().iter().map(subcommand).collect();

@@ -4,7 +4,8 @@
 //! 1. The arguments ([`command`], [`args`]) become a [`plan`], or an error that says what to change.
 //! 2. [`environment`], [`servers`] and, if requested, [`disk_speed`] collect the first part of the report.
 //! 3. [`run`](mod@run) starts the clients and watchers of [`kontiki_lab_load::etcd`].
-//!    `kontiki bench groups` is a program of its own ([`groups`]), and so are [`shards`], [`shard_faults`] and [`tenants`].
+//!    `kontiki bench groups` is a program of its own ([`groups`]), and so are [`shards`], [`shard_faults`], [`tenants`] and
+//!    [`kubernetes`].
 //! 4. [`process`] measures the server processes, and [`report`], [`text`] and [`hgrm`] write the output.
 //!
 //! This crate is internal to the program `kontiki`: its items can change in any version.
@@ -13,8 +14,10 @@
 mod args;
 mod command;
 mod environment;
+mod figures;
 mod groups;
 mod hgrm;
+mod kubernetes;
 mod plan;
 mod process;
 mod report;
@@ -59,6 +62,7 @@ pub fn run(args: &BenchArgs) -> ExitCode {
             Operation::Shards => runtime.block_on(shards::run(args)),
             Operation::ShardFaults => runtime.block_on(shard_faults::run(args)),
             Operation::Tenants => runtime.block_on(tenants::run(args)),
+            Operation::Kubernetes => runtime.block_on(kubernetes::run(args)),
             _ => runtime.block_on(bench(args)),
         });
     match outcome {

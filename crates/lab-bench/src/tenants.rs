@@ -11,19 +11,17 @@ mod live;
 mod members;
 mod memory;
 mod neighbours;
-mod report;
 
 use std::time::Duration;
 
 use kontiki_cli::Failure;
-use kontiki_cli::output::print;
 use kontiki_etcd_client::Context;
 use kontiki_etcd_client::session::asked_to_end;
 use kontiki_world::platform;
 
 use super::args::{BenchArgs, TenantPhase};
+use super::figures::Report;
 use super::plan;
-use report::Report;
 
 const TENANTS_MAX: usize = 90_000;
 const LIVE_MAX: usize = 2_000;
@@ -48,8 +46,7 @@ pub async fn run(args: &BenchArgs) -> Result<(), Failure> {
         measured = measure(args, &mut report) => measured.map_err(Failure::error)?,
         () = asked_to_end() => return Err(Failure::interrupted("interrupted")),
     }
-    let json = serde_json::to_string(&report).map_err(|error| Failure::io(error.to_string()))? + "\n";
-    if is_json { print(json.as_bytes()).map_err(Failure::io) } else { Ok(()) }
+    report.finish()
 }
 
 async fn measure(args: &BenchArgs, report: &mut Report) -> Result<(), String> {

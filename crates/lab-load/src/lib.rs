@@ -9,6 +9,7 @@
 
 pub mod etcd;
 pub mod groups;
+pub mod kubernetes;
 mod operation;
 pub mod shards;
 pub mod tenants;

@@ -25,6 +25,9 @@ pub enum Operation {
     Watch,
     /// Grant a lease, attach a key to it, and revoke the lease
     Lease,
+    /// Make the calls of a Kubernetes API server with --nodes nodes: heartbeats, pod churn, events, watches, lists and
+    /// compactions. The store must have no keys outside --prefix
+    Kubernetes,
     /// Library: run three members with many Raft groups in this process, and measure elections, idle cost and writes
     Groups,
     /// Sharded store: start three stores, and measure memory usage, timestamp allocation, scans and range splits
@@ -50,7 +53,7 @@ impl Operation {
             | Operation::List
             | Operation::Cas
             | Operation::Mixed => true,
-            Operation::Put | Operation::Watch | Operation::Lease => false,
+            Operation::Put | Operation::Watch | Operation::Lease | Operation::Kubernetes => false,
             Operation::Groups | Operation::Shards | Operation::ShardFaults | Operation::Tenants => false,
         }
     }

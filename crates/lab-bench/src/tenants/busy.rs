@@ -10,7 +10,7 @@ use kontiki_lab_processes::tenants::{channel, origin, populate};
 
 use super::live::put;
 use super::members::{Members, names, watch_use};
-use super::report::Report;
+use crate::figures::Report;
 
 const CLIENTS_PER_TENANT: usize = 4;
 const KEYS_PER_CLIENT: usize = 100;

@@ -12,7 +12,7 @@ use kontiki_tls::{Connector, ConnectorFiles};
 use tokio::net::{TcpSocket, TcpStream};
 
 use super::members::{Members, names, watch_use};
-use super::report::Report;
+use crate::figures::Report;
 
 const CONNECTIONS_MAX: usize = 100_000;
 /// Few tenants have all connections, so that the figure is that of a connection and not of a tenant.

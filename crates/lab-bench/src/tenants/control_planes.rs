@@ -18,7 +18,7 @@ use tokio::task::JoinSet;
 
 use super::live::put;
 use super::members::{Members, names, watch_use};
-use super::report::Report;
+use crate::figures::Report;
 
 const CONNECTIONS: usize = 60;
 const WRITE_EVERY: Duration = Duration::from_millis(200);

@@ -9,7 +9,7 @@ use serde_json::Value;
 use tonic::transport::Channel;
 
 use super::members::{Members, names, until, watch_use};
-use super::report::Report;
+use crate::figures::Report;
 
 /// Calls whose times are measured.
 const SAMPLES: usize = 200;

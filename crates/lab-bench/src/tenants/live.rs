@@ -10,7 +10,7 @@ use kontiki_lab_processes::tenants::{channel, origin, populate};
 use tonic::transport::Uri;
 
 use super::members::{Members, names, watch_use};
-use super::report::Report;
+use crate::figures::Report;
 
 const WATCHES: usize = 60;
 const WRITE_EVERY: Duration = Duration::from_millis(500);

@@ -7,7 +7,7 @@ use kontiki_lab_processes::hoards::{self, Hoard, Hoarders};
 use kontiki_lab_processes::tenants::{channel, populate};
 
 use super::members::{Members, watch_use};
-use super::report::Report;
+use crate::figures::Report;
 
 const TENANT: &str = "greedy";
 const MIB: f64 = (1 << 20) as f64;

@@ -12,7 +12,7 @@ use tonic::transport::Channel;
 
 use super::live::put;
 use super::members::Members;
-use super::report::Report;
+use crate::figures::Report;
 
 const KEYS: usize = 2_000;
 /// The tiny keys of the tenant that sends expensive requests.

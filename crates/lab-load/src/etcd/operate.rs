@@ -100,7 +100,11 @@ impl Client {
             }
             Operation::Mixed => self.put(key, self.work.value.clone(), 0).await,
             Operation::Lease => self.lease(key).await,
-            Operation::Groups | Operation::Shards | Operation::ShardFaults | Operation::Tenants => {
+            Operation::Kubernetes
+            | Operation::Groups
+            | Operation::Shards
+            | Operation::ShardFaults
+            | Operation::Tenants => {
                 unreachable!("it has clients of its own")
             }
         }

@@ -181,7 +181,8 @@ impl Tally {
     }
 }
 
-fn record(histogram: &mut Latencies, latency: Duration) {
+/// Adds a latency to a histogram.
+pub fn record(histogram: &mut Latencies, latency: Duration) {
     histogram.saturating_record(u64::try_from(latency.as_nanos()).unwrap_or(u64::MAX));
 }
 

@@ -1,7 +1,8 @@
-//! The results of `kontiki bench tenants`.
+//! A report that is a list of named figures, for `kontiki bench tenants` and `kubernetes`.
 
 use std::time::Duration;
 
+use kontiki_cli::Failure;
 use kontiki_cli::output::print;
 use serde::Serialize;
 
@@ -35,6 +36,12 @@ impl Report {
             drop(print(format!("{label:<72} {value:>10.2} {unit}\n").as_bytes())); // the run goes on without a reader
         }
         self.figures.push(Figure { name: name.to_owned(), value, unit });
+    }
+
+    /// Prints the JSON form. The text has been printed already.
+    pub fn finish(&self) -> Result<(), Failure> {
+        let json = serde_json::to_string(self).map_err(|error| Failure::io(error.to_string()))? + "\n";
+        if self.is_json { print(json.as_bytes()).map_err(Failure::io) } else { Ok(()) }
     }
 
     /// Adds the median and the 99th percentile.
