@@ -22,6 +22,8 @@ pub(crate) struct Leader {
     pub(crate) transfer: Option<Transfer>,
     /// When a transfer because of priorities last began. It is not tried again at once if it fails.
     pub(crate) last_transfer_at: u64,
+    /// How many such transfers have begun. All have failed or are in progress, because this replica still leads.
+    pub(crate) priority_transfers: u32,
     /// Members that an uncommitted configuration removes. They are told so once it is committed.
     pub(crate) departing: Vec<NodeId>,
     pub(crate) rounds: HeartbeatRounds,
@@ -47,6 +49,7 @@ impl Leader {
             reads: Reads::default(),
             transfer: None,
             last_transfer_at: 0,
+            priority_transfers: 0,
             departing: Vec::new(),
             rounds: HeartbeatRounds::default(),
             uncommitted: ShortQueue::EMPTY,
@@ -172,6 +175,7 @@ pack_fields!(Leader {
     reads,
     transfer,
     last_transfer_at,
+    priority_transfers,
     departing,
     rounds,
     uncommitted,

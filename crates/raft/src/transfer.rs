@@ -90,32 +90,49 @@ impl Node {
         }
     }
 
-    /// Transfers leadership to a voter with a higher priority that has the whole log. This waits until nothing else is
-    /// in progress, and happens at most once in a few election timeouts.
+    /// Transfers leadership to a voter with a higher priority that keeps up with the log. This waits until nothing else is in
+    /// progress, and happens at most once in a few election timeouts.
+    ///
+    /// A voter that is unfit to lead ignores the request, and each attempt holds back proposals for an election timeout. So the
+    /// candidates are tried in turn, and ever more rarely.
     pub(crate) fn transfer_by_priority(&mut self) {
         let configuration = self.membership.current();
-        let own = configuration.attributes(self.id).priority;
+        let priority = |id| configuration.attributes(id).priority;
+        let own = priority(self.id);
         let last = self.log.last_index();
         let timeout = u64::from(self.settings.election_timeout_ticks);
         let Role::Leader(leader) = &mut self.role else { return };
         let now = leader.clock;
-        let rested = now >= leader.last_transfer_at + TRANSFER_PAUSE_TIMEOUTS * timeout;
-        if !rested || leader.transfer.is_some() || !leader.committed_in_own_term || !configuration.is_voter(self.id) {
+        let rested_for =
+            |doublings: u32| now >= leader.last_transfer_at + (TRANSFER_PAUSE_TIMEOUTS << doublings) * timeout;
+        if !rested_for(0)
+            || leader.transfer.is_some()
+            || !leader.committed_in_own_term
+            || !configuration.is_voter(self.id)
+        {
             return;
         }
+        // Under a steady load, a distant voter never has the whole log. It gets the rest once proposals are held back.
         let fit = leader.peers.iter().filter(|peer| {
-            configuration.voters.contains(&peer.id) && peer.match_index == last && now - peer.last_contact < timeout
+            priority(peer.id) > own && configuration.voters.contains(&peer.id) && peer.has_caught_up(last, now, timeout)
         });
-        let Some(best) = fit.map(|peer| (configuration.attributes(peer.id).priority, peer.id)).max() else { return };
-        if best.0 > own {
+        let candidates = || fit.clone().map(|peer| (priority(peer.id), peer.id));
+        let Some(rounds) = leader.priority_transfers.checked_div(candidates().count() as u32) else { return };
+        let turn = leader.priority_transfers as usize % candidates().count();
+        let is_next = |candidate: &(u8, NodeId)| candidates().filter(|other| other > candidate).count() == turn;
+        let (_, target) = candidates().find(is_next).expect("the candidates differ, so each has its own rank");
+        if rested_for(rounds.min(TRANSFER_PAUSE_DOUBLINGS_MAX)) {
             leader.last_transfer_at = now;
-            self.on_transfer_leadership(Some(best.1));
+            leader.priority_transfers = leader.priority_transfers.saturating_add(1);
+            self.on_transfer_leadership(Some(target));
         }
     }
 }
 
 /// The number of election timeouts after the election, and between two transfers because of priorities.
 const TRANSFER_PAUSE_TIMEOUTS: u64 = 3;
+/// The pause doubles each time that all candidates have been tried, but only this often.
+const TRANSFER_PAUSE_DOUBLINGS_MAX: u32 = 6;
 
 /// Planted bug 12: a transfer that is kept although its leadership has ended. The correct code has no place for it.
 impl Node {

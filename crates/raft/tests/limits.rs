@@ -353,3 +353,30 @@ fn a_leader_yields_to_a_higher_priority_three_election_timeouts_after_its_electi
     lead_for(&mut node, 1);
     assert_eq!(node.status().handing_over_to, Some(NodeId(2)));
 }
+
+#[test]
+fn a_leader_yields_to_a_higher_priority_that_is_always_one_round_trip_behind() {
+    let mut node = leader(three().changed(&[MemberChange::SetPriority(NodeId(2), 200)]).unwrap());
+    for _ in 0..3 * TIMEOUT {
+        let sent = node.last_index();
+        turn(&mut node, Input::Propose { count: 1, bytes: 1 });
+        turn(&mut node, Input::Tick);
+        accept(&mut node, 3, sent.0 + 1);
+        accept(&mut node, 2, sent.0);
+    }
+    assert_eq!(node.status().handing_over_to, Some(NodeId(2)));
+}
+
+#[test]
+fn voters_that_do_not_take_over_are_asked_in_turn_and_ever_more_rarely() {
+    let priorities = [MemberChange::SetPriority(NodeId(2), 200), MemberChange::SetPriority(NodeId(3), 150)];
+    let mut node = leader(three().changed(&priorities).unwrap());
+    let mut attempts = Vec::new();
+    for tick in 1..=45 * TIMEOUT {
+        let before = node.status().handing_over_to;
+        lead_for(&mut node, 1);
+        accept(&mut node, 3, 4);
+        attempts.extend(node.status().handing_over_to.filter(|_| before.is_none()).map(|to| (tick / TIMEOUT, to.0)));
+    }
+    assert_eq!(attempts, [(3, 2), (6, 3), (12, 2), (18, 3), (30, 2), (42, 3)]);
+}
