@@ -140,6 +140,13 @@ pub trait StateMachine: Send + 'static {
     /// Bytes in memory that the last checkpoint does not contain.
     fn unsaved_bytes(&self) -> u64;
 
+    /// The most bytes of entries that a leader keeps for a follower, even one that is down, because they are cheaper to send
+    /// than a snapshot. It counts only if it exceeds [`Settings::trailing_bytes`](crate::Settings::trailing_bytes), and within the
+    /// log's [segment limit](crate::Engine::keep_segments).
+    fn catch_up_bytes_max(&self) -> u64 {
+        0
+    }
+
     /// True if a caller is waiting for a checkpoint, so that the next one should begin as soon as possible.
     fn wants_checkpoint(&self) -> bool {
         false

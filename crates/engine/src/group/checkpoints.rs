@@ -93,6 +93,16 @@ impl<S: StateMachine> Group<S> {
         self.send_wanted(shared)
     }
 
+    /// Gives up the entries that are kept for a follower that is down, if the disk is full. This cannot wait for the next
+    /// checkpoint, which may need their space.
+    pub(super) fn make_room(&mut self, shared: &mut TurnContext) -> Result<(), EngineError> {
+        let machine = &self.replica.machine;
+        if !self.is_low_on_space(shared) || machine.catch_up_bytes_max() <= shared.settings.trailing_bytes {
+            return Ok(());
+        }
+        self.cut_behind(shared, machine.checkpointed().position, shared.settings.trailing_entries)
+    }
+
     /// Removes entries that the checkpoint at `saved` contains.
     fn cut_behind(
         &mut self,
@@ -115,16 +125,26 @@ impl<S: StateMachine> Group<S> {
     /// Entries that a follower still needs are kept up to a limit. While a snapshot is sent, and until its receiver has
     /// caught up, the limit also grows by the bytes that were sent. So the receiver needs no second snapshot, unless
     /// clients write faster than members can send.
+    ///
+    /// If the state is large, the entries that any follower lacks stay for as long as they are cheaper to send than a snapshot. A
+    /// member of a large cluster can then be rebooted without receiving the whole state.
     fn cut(&mut self, saved: Index, trailing_entries: u64, shared: &TurnContext) -> Index {
         let TurnContext { settings, log, .. } = shared;
         let before = |bytes| log.first_within(self.replica.id, saved, bytes).previous();
         let keep = Index(saved.0.saturating_sub(trailing_entries));
         let keep = if trailing_entries == 0 { keep } else { keep.max(before(settings.trailing_bytes)) };
+        let has_room = trailing_entries > 0 && !self.is_low_on_space(shared);
+        let catch_up_bytes = if has_room { self.replica.machine.catch_up_bytes_max() } else { 0 };
+        let is_cheaper_than_snapshot = |held: Index| {
+            catch_up_bytes > settings.trailing_bytes && held >= before(catch_up_bytes).max(self.node.compacted().index)
+        };
         let mut cut = keep;
         for peer in self.node.peers() {
             let (held, sent_bytes) = self.sending.reached(peer.id, peer.match_index);
             if held >= keep {
                 self.sending.caught_up(peer.id);
+            } else if is_cheaper_than_snapshot(held) {
+                cut = cut.min(held);
             } else if peer.active && !shared.away.contains(&peer.id) || self.sending.contains(peer.id) {
                 cut = cut.min(held.max(before(settings.follower_bytes_max + sent_bytes)));
             }

@@ -1,5 +1,8 @@
 //! Linearizable reads of one group. While one batch is being confirmed, the next one collects reads (dissertation
 //! §6.4).
+//!
+//! Between distant members, a read that waited for the previous batch would take up to two round trips. So a batch collects
+//! reads for only a few milliseconds. Batches may overlap, because each one is confirmed by messages that are sent after it began.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,6 +11,18 @@ use kontiki_raft::planted::planted;
 use kontiki_raft::{Index, ReadId};
 
 use crate::bug;
+
+/// The next batch stops waiting for the previous one after this time. Nearby members have responded by then.
+const OVERLAP_AFTER: Duration = Duration::from_millis(4);
+/// Limits the requests to a member that does not respond.
+const IN_FLIGHT_MAX: usize = 64;
+
+/// A batch that is being confirmed.
+#[derive(Clone, Copy, Debug)]
+struct Batch {
+    id: ReadId,
+    began: Duration,
+}
 
 /// State of a group's reads.
 #[derive(Debug)]
@@ -19,7 +34,8 @@ pub struct Reads {
     pub wanted: bool,
     /// True if a batch was refused. Its reads are tried again at the next tick or with another leader, but not at once.
     again: bool,
-    in_flight: Option<(ReadId, Duration)>,
+    /// The oldest batch comes first.
+    in_flight: Vec<Batch>,
     /// Confirmed batches that wait until their index is applied.
     confirmed: BTreeMap<Index, Vec<ReadId>>,
     /// When the newest batch began that this replica confirmed as leader. A quorum has confirmed that it still led
@@ -31,47 +47,46 @@ impl Reads {
     /// Starts without reads. The first batch gets the id `first`.
     #[must_use]
     pub fn new(first: u64) -> Reads {
-        Reads { next: first, wanted: false, again: false, in_flight: None, confirmed: BTreeMap::new(), led: None }
+        Reads { next: first, wanted: false, again: false, in_flight: Vec::new(), confirmed: BTreeMap::new(), led: None }
     }
 
-    /// Begins a batch if there are reads and no other batch is being confirmed. Returns its id.
+    /// Begins a batch if there are reads that need not wait for another batch. Returns its id.
     pub fn begin(&mut self, now: Duration) -> Option<ReadId> {
-        if !self.can_begin() {
+        if !self.can_begin(now) {
             return None;
         }
         self.wanted = false;
         let id = ReadId(self.next);
         self.next = self.next.wrapping_add(1);
-        self.in_flight = Some((id, now));
+        self.in_flight.push(Batch { id, began: now });
         Some(id)
     }
 
     /// True if [`Reads::begin`] would begin a batch.
     #[must_use]
-    pub fn can_begin(&self) -> bool {
-        self.wanted && self.in_flight.is_none()
+    pub fn can_begin(&self, now: Duration) -> bool {
+        self.wanted
+            && self.in_flight.len() < IN_FLIGHT_MAX
+            && self.in_flight.last().is_none_or(|newest| now.saturating_sub(newest.began) >= OVERLAP_AFTER)
     }
 
     /// True if no reads are waiting.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        !self.wanted && !self.again && self.in_flight.is_none() && self.confirmed.is_empty()
+        !self.wanted && !self.again && self.in_flight.is_empty() && self.confirmed.is_empty()
     }
 
     /// Ends a batch that turned out to be empty.
-    pub fn cancel(&mut self) {
-        self.in_flight = None;
+    pub fn cancel(&mut self, id: ReadId) {
+        self.end(id);
     }
 
     /// Takes note that a batch is confirmed at `index`. `leads` is true if this replica confirmed it as leader. Returns
     /// false if the batch was given up earlier.
     pub fn confirmed(&mut self, id: ReadId, index: Index, leads: bool) -> bool {
-        let began = self.in_flight.map(|(_, began)| began);
-        if !self.end(id) {
-            return false;
-        }
+        let Some(batch) = self.end(id) else { return false };
         if leads {
-            self.led = began;
+            self.led = self.led.max(Some(batch.began));
         }
         self.confirmed.entry(index).or_default().push(id);
         true
@@ -91,7 +106,7 @@ impl Reads {
 
     /// Takes note that a batch was refused. False if it was given up earlier.
     pub fn refused(&mut self, id: ReadId) -> bool {
-        let known = self.end(id);
+        let known = self.end(id).is_some();
         self.again |= known;
         known
     }
@@ -101,24 +116,24 @@ impl Reads {
         self.wanted |= std::mem::take(&mut self.again);
     }
 
-    /// Gives up the batch that is being confirmed if it is older than `age`, and returns it.
+    /// Gives up the oldest batch that is being confirmed if it is older than `age`, and returns it.
     pub fn expired(&mut self, now: Duration, age: Duration) -> Option<ReadId> {
-        let (id, since) = self.in_flight?;
-        if now.saturating_sub(since) < age {
+        let Batch { id, began } = *self.in_flight.first()?;
+        if now.saturating_sub(began) < age {
             return None;
         }
         if planted(bug::READ_ID_REUSED) {
             self.next = id.0;
         }
-        self.in_flight = None;
+        self.end(id);
         self.wanted = true;
         Some(id)
     }
 
     /// Gives up all batches. Also returns the id for the next one.
     pub fn end_all(self) -> (Vec<ReadId>, u64) {
-        let in_flight = self.in_flight.map(|(id, _)| id);
-        (in_flight.into_iter().chain(self.confirmed.into_values().flatten()).collect(), self.next)
+        let in_flight = self.in_flight.iter().map(|batch| batch.id);
+        (in_flight.chain(self.confirmed.into_values().flatten()).collect(), self.next)
     }
 
     /// Removes and returns the batches whose index is applied.
@@ -133,12 +148,9 @@ impl Reads {
         std::mem::replace(&mut self.confirmed, later).into_values().flatten().collect()
     }
 
-    fn end(&mut self, id: ReadId) -> bool {
-        let known = self.in_flight.is_some_and(|(current, _)| current == id);
-        if known {
-            self.in_flight = None;
-        }
-        known
+    fn end(&mut self, id: ReadId) -> Option<Batch> {
+        let position = self.in_flight.iter().position(|batch| batch.id == id)?;
+        Some(self.in_flight.remove(position))
     }
 }
 
@@ -163,9 +175,26 @@ mod tests {
         assert!(reads.ready(Index(4)).is_empty(), "index 5 is not applied");
         assert_eq!(reads.ready(Index(5)), vec![first]);
         assert!(reads.refused(second));
-        assert!(!reads.can_begin(), "asked again at once, without a leader, it would go round in circles");
+        assert!(!reads.can_begin(SECOND), "asked again at once, without a leader, it would go round in circles");
         reads.retry();
-        assert!(reads.can_begin(), "its reads join the next batch");
+        assert!(reads.can_begin(SECOND), "its reads join the next batch");
+    }
+
+    #[test]
+    fn slow_batches_overlap_up_to_a_limit_and_may_end_in_any_order() {
+        let mut reads = Reads::new(0);
+        let mut begin = |step: u32| {
+            reads.wanted = true;
+            reads.begin(OVERLAP_AFTER * step)
+        };
+        let batches: Vec<ReadId> = (0..100).map_while(&mut begin).collect();
+        assert_eq!(batches.len(), IN_FLIGHT_MAX);
+        assert!(reads.confirmed(batches[2], Index(9), true) && reads.confirmed(batches[1], Index(5), true));
+        assert!(reads.led_within(OVERLAP_AFTER * 2, OVERLAP_AFTER), "the newest confirmation counts");
+        assert_eq!(reads.ready(Index(5)), [batches[1]], "neither a later index nor an unconfirmed batch");
+        assert_eq!(reads.expired(SECOND, SECOND), Some(batches[0]));
+        assert_eq!(reads.expired(SECOND, SECOND), None);
+        assert_eq!(reads.end_all().0.len(), IN_FLIGHT_MAX - 2);
     }
 
     #[test]

@@ -68,7 +68,7 @@ pub const ALL: &[(&str, &str)] = &[
     ("read forwarded", "a follower asked the leader for a read index"),
     ("read confirmed", "a leader returned a read index"),
     ("read refused", "a leader refused to return a read index"),
-    ("read repeated", "a follower asked again for a read index, because the first request or its response was lost"),
+    ("read repeated", "a follower asked for a read index before its previous request had a response"),
     ("lease read", "a leader answered a read by its lease, without asking the others"),
     // Processes and disks.
     ("restarted", "a process started again with the data on its disk"),

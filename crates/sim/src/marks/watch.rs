@@ -129,8 +129,7 @@ impl Marks {
         }
     }
 
-    /// A member has only one open request for a read index. If it sends another one before the response, the first one
-    /// was given up.
+    /// If a member asks for a read index before the previous response, that request is slow or was given up.
     fn reads(&mut self, group: GroupId, from: NodeId, to: NodeId, body: &Body) {
         match body {
             Body::ReadIndex(id) => {
