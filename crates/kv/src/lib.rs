@@ -90,6 +90,7 @@ pub use pause::with_pauses;
 pub use read::events::EventPage;
 pub use reader::Reader;
 pub use reader::pages::{Found, RangePages};
+pub use reader::prefetch::Prefetch;
 pub use request::check::{
     LEASE_TTL_MAX, check, check_delete_range, check_lease_ttl, check_put, check_range, cost, is_read_only,
 };

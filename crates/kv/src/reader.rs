@@ -4,6 +4,7 @@
 //! change.
 
 pub(crate) mod pages;
+pub(crate) mod prefetch;
 mod users;
 
 use std::sync::Arc;

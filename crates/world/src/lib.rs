@@ -77,9 +77,9 @@ mod read_only;
 mod real;
 mod sim;
 
-#[cfg(unix)]
-pub use clock::RealClock;
 pub use clock::{Clock, Sleep, before};
+#[cfg(unix)]
+pub use clock::{RealClock, busy_time, cpu_time};
 #[cfg(unix)]
 pub use content::directory_content;
 pub use cores::{InvalidCores, configured_cores, cores};

@@ -10,6 +10,7 @@ use kontiki_sync::Mutex;
 use rustix::fs::{FlockOperation, OFlags, flock, statvfs};
 use rustix::io::Errno;
 
+use crate::clock::count_read_wait;
 use crate::data_dir::directory_of;
 use crate::disk::{Disk, DiskSpace, File, OpenMode, is_full};
 use crate::lock::{DirectoryLock, LOCK_NAME};
@@ -129,7 +130,7 @@ impl RealFile {
 
 impl File for RealFile {
     fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
-        self.file.read_exact_at(buffer, offset)
+        count_read_wait(|| self.file.read_exact_at(buffer, offset))
     }
 
     fn read_cached_at(&self, buffer: &mut [u8], offset: u64) -> bool {

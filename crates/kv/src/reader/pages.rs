@@ -13,6 +13,7 @@ use crate::error::Failure;
 use crate::read::count::Outline;
 use crate::read::key_scan::{self, KeyScan};
 use crate::read::range::passes;
+use crate::reader::prefetch::Prefetch;
 use crate::reader::{Pinned, Reader};
 use crate::request::{RangeRequest, Span, span};
 use crate::rows::key;
@@ -20,6 +21,9 @@ use crate::rows::record::Version;
 
 /// After so many bytes, a scan reads past the shared cache: it would drive out pages that are more useful than its own.
 const CACHED_BYTES_MAX: usize = if cfg!(test) { 150 } else { 8 << 20 };
+
+/// Limits the time and the memory of one prefetch.
+const PREFETCHED_KEYS_MAX: usize = 4_096;
 
 /// A key of a piece, borrowed for one call.
 #[derive(Clone, Copy, Debug)]
@@ -137,6 +141,20 @@ impl RangePages {
             key: Vec::new(),
             ..*self
         }
+    }
+
+    /// The values that the next pieces will read, up to about `bytes_max`. This reads only their keys. `None` if there are none, or
+    /// if the next piece will fail.
+    #[must_use]
+    pub fn prefetch(&self, bytes_max: usize) -> Option<Prefetch> {
+        if self.request.keys_only {
+            return None;
+        }
+        let mut ahead = self.lengths();
+        let mut keys = Vec::new();
+        ahead.page(PREFETCHED_KEYS_MAX, bytes_max, |found| keys.push(found.key.to_vec())).ok()?;
+        let view = ahead.pinned?.view;
+        (!keys.is_empty()).then(|| Prefetch::new(view, self.at, keys))
     }
 
     /// Gives back the layers that are kept for the next piece.

@@ -144,6 +144,24 @@ fn a_page_is_small_even_if_values_are_large() {
     }
 }
 
+#[test]
+fn a_prefetch_covers_the_next_values_within_the_limit_and_does_not_advance_the_range() {
+    let mut machine = Machine::new();
+    (0..30).for_each(|key| machine.put(&name(key), &"v".repeat(1_000)));
+    machine.checkpoint();
+    let request = RangeRequest { limit: 20, ..get("\0", "\0") };
+    let (mut pages, mut told) = (machine.kv.reader().pages(request.clone()).unwrap(), 0);
+    assert_eq!(pages.prefetch(5_000).unwrap().values(), 5);
+    pages.page(12, usize::MAX, |_| told += 1).unwrap();
+    let prefetch = pages.prefetch(usize::MAX).unwrap();
+    assert_eq!(prefetch.values(), 8);
+    prefetch.run();
+    while pages.page(3, usize::MAX, |_| told += 1).unwrap() {}
+    assert_eq!(told, 20);
+    let keys = machine.kv.reader().pages(RangeRequest { keys_only: true, ..request }).unwrap();
+    assert!(keys.prefetch(usize::MAX).is_none() && pages.prefetch(usize::MAX).is_none());
+}
+
 /// Only a long range leaves out the cache, as it would drive everything else out of it.
 #[test]
 fn a_short_range_is_read_from_the_cache() {
