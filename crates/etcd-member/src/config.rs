@@ -122,6 +122,8 @@ pub struct ServerConfig {
     pub promotes_learners: bool,
     /// The feature level does not rise.
     pub holds_feature_level: bool,
+    /// The members with the highest one lead.
+    pub leader_priority: u8,
     /// Health is degraded with fewer voters.
     pub expected_voters: usize,
     /// The member clears its own alarm NOSPACE.
@@ -230,6 +232,7 @@ impl ServerConfig {
             learners_max: bounded(settings, "max-learners", 0, 1 << 16)? as usize,
             expected_voters: bounded(settings, "expected-voters", 0, 1 << 16)? as usize,
             holds_feature_level: settings.switch("hold-feature-level"),
+            leader_priority: bounded(settings, "leader-priority", 1, u8::MAX.into())? as u8,
             promotes_learners: settings.switch("auto-promote-learners"),
             disarms_no_space: settings.switch("auto-disarm-nospace"),
             strict_reconfig_check: settings.switch("strict-reconfig-check"),

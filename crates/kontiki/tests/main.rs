@@ -4,6 +4,7 @@
 
 mod backups;
 mod bench;
+mod catch_up;
 mod certificates;
 mod check_and_dump;
 mod command_line;

@@ -19,6 +19,7 @@ use crate::call::Rest;
 use crate::connection_limits::within_open_files;
 use crate::identity::{Client, Identifier};
 use crate::options::ServerOptions;
+use crate::proxies;
 use crate::selection::Selection;
 use crate::shared::Server;
 use crate::tenant_connections::TenantConnections;
@@ -112,9 +113,13 @@ impl Service for Endpoint {
             request.extensions_mut().insert(FirstHand);
         }
         let client = self.identify(arrival, &mut request);
+        let is_guarded = self.guards_against_proxies(arrival, &client);
         let Some(selection) = Selection::of(self.tenant, client, arrival, &mut request) else {
             return Box::pin(web::respond(&self.server, self.kind, arrival.secure, request));
         };
+        if is_guarded && let Err(status) = proxies::check_http(&request) {
+            return Box::pin(std::future::ready(web::refuse(&status)));
+        }
         Box::pin(tenant_call::http(&self.server, selection, arrival, self.kind, request))
     }
 }
@@ -149,6 +154,12 @@ impl Endpoint {
         self.identifier.identify(arrival)
     }
 
+    fn guards_against_proxies(&self, arrival: &Arrival, client: &Client) -> bool {
+        self.server.settings.requires_channel_binding
+            && matches!(client, Client::Unconfined)
+            && arrival.certificate_name.is_some()
+    }
+
     /// Whether the port or a host name selects a tenant. Its status and metrics are that customer's data.
     fn names_tenant<B>(&self, arrival: &Arrival, request: &Request<B>) -> bool {
         self.tenant.is_some() || Selection::hosts(arrival, request) != [None, None]
@@ -173,6 +184,12 @@ impl Endpoint {
             }));
         }
         let client = self.identify(arrival, &mut request);
+        if self.guards_against_proxies(arrival, &client)
+            && let Err(status) = proxies::check_grpc(request.headers())
+        {
+            grpc::refuse(respond, &status);
+            return Beginning::DefaultTenant(None);
+        }
         match Selection::of(self.tenant, client, arrival, &mut request) {
             None => {
                 Beginning::DefaultTenant(call::begin(&self.server, unsent, request.map(RequestStream::Direct), respond))

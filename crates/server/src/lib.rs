@@ -33,6 +33,7 @@ mod metrics;
 mod observe;
 mod options;
 mod origins;
+mod proxies;
 mod queue_keys;
 mod selection;
 mod serve;

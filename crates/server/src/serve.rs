@@ -88,7 +88,7 @@ pub struct IdentityOptions {
     pub administrators: BTreeSet<String>,
     /// Reject requests for the data of the default tenant.
     pub requires_tenant: bool,
-    /// In the tenant API, a certificate names a user only together with the channel binding.
+    /// A proxy must not lend an administrator's certificate to its clients.
     pub requires_channel_binding: bool,
     /// The common names that the peer port is limited to. They cannot be bound to a tenant.
     pub peer_names: BTreeSet<String>,

@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 
 use kontiki_store::tenants::{Breadth, Limits, run_yielding};
 use kontiki_sync::{Mutex, MutexGuard};
+use kontiki_world::{busy_time, cpu_time};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -218,9 +219,9 @@ impl Share {
 
     /// Runs long work on the current thread, and charges a lane for it.
     pub fn run_long<T>(&self, lane: Lane, work: impl FnOnce() -> T) -> T {
-        let began = Instant::now();
-        let (result, time) = run_yielding(move || began.elapsed(), work);
-        self.spend_processor(lane, time);
+        let (began, used) = (Instant::now(), cpu_time());
+        let result = run_yielding(move || began.elapsed(), work);
+        self.spend_processor(lane, cpu_time().saturating_sub(used));
         result
     }
 
@@ -257,9 +258,10 @@ impl Share {
         let polled = if mode.may_block && Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread {
             tokio::task::block_in_place(|| self.run_long(mode.lane, || future.poll(context)))
         } else {
-            let began = Instant::now();
+            // Other tenants need this thread, so a wait for the disk costs as much as computing.
+            let used = busy_time();
             let polled = future.poll(context);
-            self.spend_processor(MODE.get().lane, began.elapsed());
+            self.spend_processor(MODE.get().lane, busy_time().saturating_sub(used));
             polled
         };
         *mode = MODE.replace(UNMETERED);
@@ -268,13 +270,27 @@ impl Share {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::account::BURST;
     use super::*;
 
     const NONE: Limits =
         Limits { quota_bytes: None, requests_per_second: 0, bytes_per_second: 0, cpu_percent: 0, watches: 0 };
     const PATIENCE: Duration = Duration::from_secs(30);
+
+    pub fn compute_for(time: Duration) {
+        let end = cpu_time() + time;
+        while cpu_time() < end {}
+    }
+
+    #[tokio::test]
+    async fn a_thread_that_waits_is_not_charged() {
+        let share = Share::new(Limits { cpu_percent: 10, ..NONE });
+        let wait = || std::thread::sleep(Duration::from_millis(100));
+        share.meter(Mode::of(Lane::Ordinary), async { wait() }).await;
+        share.run_long(Lane::Bulk, wait);
+        assert_eq!([share.debt(Lane::Ordinary), share.debt(Lane::Bulk)], [Duration::ZERO; 2]);
+    }
 
     #[tokio::test]
     async fn calls_beyond_the_burst_wait_for_their_time() {
@@ -289,7 +305,7 @@ mod tests {
     async fn work_is_followed_by_a_pause() {
         let (share, began) = (Share::new(Limits { cpu_percent: 10, ..NONE }), Instant::now());
         let work = async {
-            std::thread::sleep(Duration::from_millis(30));
+            compute_for(Duration::from_millis(31));
             tokio::task::yield_now().await;
         };
         share.meter(Mode::of(Lane::Ordinary), work).await;

@@ -84,7 +84,7 @@ fn etcd_member(file: &mut Yaml, cluster: &Cluster, member: &Member, directory: &
     file.comment("Every certificate that is not listed here is confined to its tenant, or rejected.");
     file.set("admin-cert-cn", &format!("{},{MEMBER_COMMON_NAME}", cluster.store.administrator()));
     file.set("enable-auth", "true");
-    file.comment("An HTTP proxy must not lend its certificate to its clients.");
+    file.comment("Refuse requests that a proxy may have forwarded with an administrator's certificate.");
     file.set("require-channel-binding", "true");
 }
 

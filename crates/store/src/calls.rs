@@ -1,7 +1,7 @@
 //! Requests that only the leader can answer, as bytes.
 //!
 //! A request is its kind (one byte) and numbers: the IDs of leases; a member and its marks, each an index and a digest;
-//! or a member and the number of a change. The response to a request about leases is a
+//! or a member, the number of a change, and the priority if it sets one. The response to a request about leases is a
 //! [`LeaseAnswer`](crate::leases::LeaseAnswer) for each of them. A response is never empty, because an empty one is the
 //! engine's way to say "I am not the leader". All numbers are 64-bit little-endian.
 
@@ -72,10 +72,14 @@ impl Call {
                 let (kind, member) = match request {
                     ChangeRequest::Remove(member) => (40, member),
                     ChangeRequest::Promote(member) => (41, member),
+                    ChangeRequest::SetPriority(member, _) => (42, member),
                 };
                 out.put_u8(kind);
                 out.put_u64_le(*member);
                 out.put_u64_le(*number);
+                if let ChangeRequest::SetPriority(_, priority) = request {
+                    out.put_u64_le(u64::from(*priority));
+                }
             }
         }
         out.freeze()
@@ -98,9 +102,13 @@ impl Call {
             4 if bytes.len() == 8 => {
                 Some(Call::Lineage(HistoryId::new(id).map(|id| LineageName { index: bytes.get_u64_le(), id })))
             }
-            40 | 41 => {
+            40..=42 => {
                 let number = bytes.try_get_u64_le().ok()?;
-                let request = if kind == 40 { ChangeRequest::Remove(id) } else { ChangeRequest::Promote(id) };
+                let request = match kind {
+                    40 => ChangeRequest::Remove(id),
+                    41 => ChangeRequest::Promote(id),
+                    _ => ChangeRequest::SetPriority(id, u8::try_from(bytes.try_get_u64_le().ok()?).ok()?),
+                };
                 bytes.is_empty().then_some(Call::Change(number, request))
             }
             _ => None,
@@ -130,6 +138,7 @@ mod tests {
             Call::Lineage(HistoryId::new(7).map(|id| LineageName { index: 3, id })),
             Call::Change(5, ChangeRequest::Remove(7)),
             Call::Change(6, ChangeRequest::Promote(8)),
+            Call::Change(7, ChangeRequest::SetPriority(9, 200)),
         ] {
             assert_eq!(Call::decode(&call.encode()), Some(call));
         }

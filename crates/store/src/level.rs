@@ -25,6 +25,8 @@ pub enum Feature {
     Fences,
     /// The entries of a standby.
     Standby,
+    /// The request with which a member sets its leader priority.
+    Priorities,
 }
 
 impl Feature {
@@ -32,7 +34,7 @@ impl Feature {
     #[must_use]
     pub fn level(self) -> u32 {
         match self {
-            Feature::Tenants | Feature::Fences | Feature::Standby => 1,
+            Feature::Tenants | Feature::Fences | Feature::Standby | Feature::Priorities => 1,
         }
     }
 
@@ -41,6 +43,7 @@ impl Feature {
             Feature::Tenants => "create the first tenant",
             Feature::Fences => "delete or replace a tenant, or restrict access to it",
             Feature::Standby => "set up a standby",
+            Feature::Priorities => "apply --leader-priority",
         };
         error.explain(action, name, HOLD_FLAG)
     }

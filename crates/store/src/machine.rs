@@ -39,6 +39,8 @@ use crate::status::{Counters, Leadership};
 use crate::watch::WatchBacklog;
 use crate::{bootstrap, bug, timelines};
 
+/// Limits the log that a leader keeps for a member that is down. A restart of the leader has to read it.
+pub(crate) const CATCH_UP_BYTES_MAX: u64 = 1 << 30;
 /// About how many bytes of the state file one step of the scrub reads.
 const SCRUB_BYTES: u64 = 1 << 20;
 
@@ -277,6 +279,11 @@ impl StateMachine for StoreMachine {
 
     fn unsaved_bytes(&self) -> u64 {
         self.kv.memory_bytes() as u64
+    }
+
+    fn catch_up_bytes_max(&self) -> u64 {
+        // Applying entries takes longer than installing a snapshot of the same size.
+        (self.kv.size() / 2).min(CATCH_UP_BYTES_MAX)
     }
 
     fn wants_checkpoint(&self) -> bool {

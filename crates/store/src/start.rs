@@ -1,6 +1,7 @@
 //! Opens a data directory, or joins a running cluster, and starts the member. Each step has its own error messages.
 
 use std::net::IpAddr;
+use std::num::NonZeroU8;
 use std::path::Path;
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
@@ -10,7 +11,7 @@ use kontiki_engine::level::{LevelPolicy, Levels};
 use kontiki_engine::{Engine, EngineError, Event, GroupStart, Inbox, Runtime, StateMachine, Timings};
 use kontiki_kv::{Kv, Options as KvOptions};
 use kontiki_log::{Contents, Finding, Log};
-use kontiki_raft::{Configuration, NodeId};
+use kontiki_raft::{Attributes, Configuration, NodeId};
 use kontiki_sync::Mutex;
 use kontiki_transport::{Identity as PeerIdentity, Options as TransportOptions, Received, Tend, Transport};
 use kontiki_world::{DirectoryLock, Disk, RealDisk};
@@ -24,7 +25,7 @@ use crate::environment::{Dialing, Peers, Surroundings};
 use crate::error::{StartError, StopReason};
 use crate::level;
 use crate::link::Link;
-use crate::machine::{Discard, MachineOptions, StoreMachine};
+use crate::machine::{CATCH_UP_BYTES_MAX, Discard, MachineOptions, StoreMachine};
 use crate::membership::{MemberList, addresses};
 use crate::options::Options;
 use crate::status::FILES_GONE;
@@ -57,6 +58,9 @@ pub struct StartOptions {
     pub local_address: Option<IpAddr>,
     /// `--hold-feature-level`.
     pub holds_feature_level: bool,
+    /// `--leader-priority`. `None` is the default of 100. A member with 0 would never stand for election, although it may be the
+    /// only one that has a committed entry.
+    pub leader_priority: Option<NonZeroU8>,
 }
 
 impl Store {
@@ -96,7 +100,7 @@ impl Store {
     }
 
     async fn open_and_start(options: Options, further: StartOptions) -> Result<Store, StartError> {
-        let StartOptions { local_address, holds_feature_level } = further;
+        let StartOptions { local_address, holds_feature_level, leader_priority } = further;
         let policy = LevelPolicy { is_held: holds_feature_level, ..LevelPolicy::default() };
         let environment = Surroundings::real();
         data_dir::check(&options.data_dir, &Paths::of(&options))?;
@@ -112,7 +116,7 @@ impl Store {
         let opened = opened.await;
         let opened =
             opened.map_err(|error| StartError::Configuration(format!("could not open the store: {error}")))??;
-        opened.run(dialing)
+        opened.run(dialing, leader_priority.map_or(Attributes::PRIORITY, NonZeroU8::get))
     }
 }
 
@@ -410,7 +414,7 @@ impl Opened {
         parts
     }
 
-    fn run(mut self, dialing: Dialing) -> Result<Store, StartError> {
+    fn run(mut self, dialing: Dialing, leader_priority: u8) -> Result<Store, StartError> {
         if let Some(acceptor) = self.options.peer_listeners.iter().find_map(|listener| listener.tls.clone()) {
             self.link.duties.peer_tls.get_or_init(|| PeerTls { acceptor, connector: dialing.connector.clone() });
         }
@@ -428,9 +432,13 @@ impl Opened {
         let advertised = self.options.advertise_peer_urls.clone();
         let has_listed_others = self.options.given.initial_cluster && self.options.initial_cluster.len() > 1;
         let paths = Paths::of(&self.options);
+        // No other group shares this log, so only a follower that is behind keeps old segments.
+        self.engine.keep_segments(CATCH_UP_BYTES_MAX * 5 / 4 / self.options.tuning.log.segment_bytes);
         let parts = self.assemble_with_lineage(transport.clone(), inbox);
         let MemberParts { engine, inbox, store, mut tasks, timings, waits, lock } = parts;
         tasks.push(tenants::attach(&store, template, transport.clone(), router, lock.clone()));
+        tasks.push(Box::pin(upkeep::priority::announce(store.clone(), leader_priority)));
+        data_dir::warm_in_background(waits.0.clone());
         let former = former_peers::read(&*store.0.environment.disk, &paths);
         if !former.is_empty() {
             tasks.push(Box::pin(former_peers::watch(

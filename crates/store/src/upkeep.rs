@@ -14,6 +14,7 @@ mod configuration;
 mod connections;
 pub(crate) mod foreign_members;
 pub(crate) mod naming;
+pub(crate) mod priority;
 mod publishing;
 mod removal;
 mod renewals;

@@ -19,7 +19,7 @@ pub struct IdentitySettings {
     pub administrators: BTreeSet<String>,
     /// Reject requests for the data of the default tenant.
     pub requires_tenant: bool,
-    /// In the tenant API, a certificate names a user only together with the channel binding.
+    /// A proxy must not lend an administrator's certificate to its clients.
     pub requires_channel_binding: bool,
     /// Enable authentication at startup, with the administrators as its first users.
     pub enables_auth: bool,

@@ -328,6 +328,13 @@ const CLUSTER: &[Flag] = &[
         "Keep the cluster's feature level from rising, so that the members can be rolled back after an upgrade",
     ),
     own(
+        "leader-priority",
+        Unsigned,
+        "100",
+        "Leadership priority of this member, from 1 to 255, for all tenants. The available members with the highest \
+         priority become the leaders. Give a distant member a lower one",
+    ),
+    own(
         "expected-voters",
         Unsigned,
         "0",
@@ -384,7 +391,8 @@ const STORAGE: &[Flag] = &[
         Unsigned,
         "5000",
         "Number of Raft log entries to keep after a checkpoint, so that a lagging follower can catch up from the log \
-         instead of receiving a snapshot",
+         instead of receiving a snapshot. The leader of a large database keeps more for a member that is down, unless \
+         this is 0",
     ),
 ];
 

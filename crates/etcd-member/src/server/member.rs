@@ -62,6 +62,7 @@ impl Member {
         let mut further = StartOptions::default();
         further.local_address = config.local_address;
         further.holds_feature_level = config.holds_feature_level;
+        further.leader_priority = std::num::NonZeroU8::new(config.leader_priority);
         let store = Store::start_with(options, further).await?;
         if let Some(error) = peer_failure {
             // The list of members is not applied yet, but Raft has the configuration from the log.

@@ -83,10 +83,30 @@ fn a_proxy_does_not_lend_its_certificate(cluster: &Secured) {
         })
     };
     let identity = "kontiki-identity: token\r\n";
-    for (line, headers) in [("GET /tenants", ""), ("GET /tenants", identity), ("PUT /tenants/proxied", "")] {
+    let range = "POST /tenants/shop/etcd/v3/kv/range";
+    for (line, headers) in
+        [("GET /tenants", ""), ("GET /tenants", identity), ("PUT /tenants/proxied", ""), (range, ""), (range, identity)]
+    {
         let refusal = send(line, headers, "");
         assert!(refusal.contains("--require-channel-binding"), "{refusal}");
     }
+    let (direct, forwarded) = runtime.block_on(async {
+        let connector = Connector::for_command_line(administrator(&cluster.shell)).unwrap();
+        let socket = tokio::net::TcpStream::connect(cluster.address(1)).await.unwrap();
+        let stream = connector.connect("127.0.0.1", socket, PATIENCE).await.unwrap();
+        let (client, connection) = h2::client::handshake(stream).await.unwrap();
+        tokio::spawn(connection);
+        let status = async |header: &str| {
+            let request = http::Request::post("https://127.0.0.1/etcdserverpb.Auth/UserList");
+            let request = request.header("content-type", "application/grpc").header(header, "10.0.0.9").body(());
+            let (response, mut body) =
+                client.clone().ready().await.unwrap().send_request(request.unwrap(), false).unwrap();
+            drop(body.send_data(vec![0; 5].into(), true));
+            response.await.unwrap().headers().get("grpc-status").cloned()
+        };
+        (status("x-other").await, status("x-forwarded-for").await)
+    });
+    assert_eq!((direct, forwarded.unwrap()), (None, http::HeaderValue::from_static("7")));
     cluster.run("kontiki ctl user add portal:secret; kontiki ctl user grant-role portal root");
     let login = send("POST /v3/auth/authenticate", identity, r#"{"name":"portal","password":"secret"}"#);
     let login: serde_json::Value = serde_json::from_str(&login).unwrap();

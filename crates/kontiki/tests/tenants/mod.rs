@@ -13,6 +13,7 @@ mod lifecycle;
 mod memory;
 mod monitoring;
 mod moves;
+mod priorities;
 mod quota;
 mod reassignment;
 mod recovery;

@@ -61,6 +61,7 @@ pub(crate) async fn begin(server: &Server, request: RangeRequest) -> Result<Rang
     let mut waited: Option<Turn> = None;
     loop {
         let mut pages = server.store.reader().pages(request.clone()).map_err(|failure| server.read_failed(failure))?;
+        server.prefetch(&mut pages, WHOLE_BYTES + AHEAD_BYTES).await;
         let mut begun = Vec::new();
         let read = || pages.page(usize::MAX, WHOLE_BYTES, |found| begun.push(key_value(found)));
         let goes_on = server.turns.cold_reads.run_in_own_task(read);
@@ -133,6 +134,7 @@ impl LongRange {
                 self.reservation.room(server, &mut self.turn, responses.ready(), || self.pages.release()).await??;
             }
             tokio::task::yield_now().await;
+            server.prefetch(&mut self.pages, PIECE_BYTES).await;
             buffer.reserve(PIECE_BYTES + ROOM_BYTES);
             ends = !server.turns.cold_reads.run_in_own_task(|| self.read(&mut buffer)).map_err(failed)?;
         }

@@ -91,6 +91,7 @@ async fn read(
     let pages = server.store.reader().pages(request).map_err(failed)?;
     let mut source = Chunks::new(pages, server.settings.request_bytes_max);
     loop {
+        server.prefetch(&mut source.pages, server.settings.request_bytes_max).await;
         let (mut chunk, goes_on) = server.turns.cold_reads.run_in_own_task(|| source.next()).map_err(failed)?;
         if !goes_on {
             let (more, count) = source.pages.finish().map_err(failed)?;

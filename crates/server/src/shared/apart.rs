@@ -1,6 +1,9 @@
 //! Long or uncached reads, which run on background threads.
 
-use kontiki_kv::Failure;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kontiki_kv::{Failure, RangePages};
 use kontiki_store::StoreError;
 use kontiki_store::tenants::Breadth;
 use tonic::Status;
@@ -10,20 +13,37 @@ use super::memory::Reservation;
 use crate::errors;
 use crate::share::{Lane, current_lane};
 
+/// A scan reads up to this far beyond the piece that it returns.
+const SCANNED_AHEAD_BYTES: usize = 64 << 10;
+
 impl Server {
     /// Runs a short read, on another thread if it is likely to wait for the disk.
     pub(crate) fn short_read<T: Send + 'static>(
         &self,
         read: impl FnOnce() -> T + Send + 'static,
     ) -> impl Future<Output = Result<T, Status>> {
-        self.turns.cold_reads.run(read, || {
-            let account = self.tenant.as_ref().map(|scope| (scope.share.clone(), current_lane()));
-            move |time| {
-                if let Some((share, lane)) = account {
-                    share.spend_processor(lane, time);
-                }
+        self.turns.cold_reads.run(read, || self.cpu_account())
+    }
+
+    /// Fills the caches with the next `bytes` of a list, if it is likely to wait for the disk.
+    pub(crate) async fn prefetch(&self, pages: &mut RangePages, bytes: usize) {
+        let reads = &self.turns.cold_reads;
+        if reads.are_lists_cold()
+            && let Some(prefetch) = reads.run_in_own_task(|| pages.prefetch(bytes + SCANNED_AHEAD_BYTES))
+        {
+            let prefetch = Arc::new(prefetch);
+            Box::pin(reads.prefetch(prefetch.values(), move || prefetch.run(), self.cpu_account())).await;
+        }
+    }
+
+    /// Returns a function that charges the current call's tenant for the CPU time of another thread.
+    fn cpu_account(&self) -> impl Fn(Duration) + Clone + Send + use<> {
+        let account = self.tenant.as_ref().map(|scope| (scope.share.clone(), current_lane()));
+        move |time| {
+            if let Some((share, lane)) = &account {
+                share.spend_processor(*lane, time);
             }
-        })
+        }
     }
 
     /// Runs a long read on a thread that serves no requests.

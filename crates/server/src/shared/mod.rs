@@ -147,7 +147,7 @@ pub(crate) struct Settings {
     pub(crate) peer_names: BTreeSet<String>,
     /// Reject requests for the data of the default tenant.
     pub(crate) requires_tenant: bool,
-    /// In the tenant API, a certificate names a user only together with the channel binding.
+    /// A proxy must not lend an administrator's certificate to its clients.
     pub(crate) requires_channel_binding: bool,
     /// The TLS of all ports.
     pub(crate) acceptors: Vec<Arc<kontiki_tls::Acceptor>>,

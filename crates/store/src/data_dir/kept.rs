@@ -17,7 +17,7 @@ use kontiki_world::{Disk, File, OpenMode};
 use crate::disk_waits;
 
 /// The ending of these names, after the segment's number.
-const ENDING: &str = ".kept";
+pub(super) const ENDING: &str = ".kept";
 /// Most files that stay open for the next read.
 const OPEN_MAX: usize = 32;
 

@@ -22,7 +22,7 @@ use kontiki_raft::planted::planted;
 use kontiki_sync::{Condvar, Mutex, MutexGuard, RwLock};
 use kontiki_world::{DirectoryLock, Disk, File, OpenMode, is_full};
 
-use super::KeptFiles;
+use super::kept::{self, KeptFiles};
 use crate::bug;
 
 /// How long a file that cannot grow waits before it tries again.
@@ -228,6 +228,23 @@ impl StateDir {
     #[must_use]
     pub fn current(&self) -> PathBuf {
         self.dir.join("state.redb")
+    }
+
+    pub(super) fn disk(&self) -> Arc<dyn Disk> {
+        Arc::clone(&self.disk)
+    }
+
+    /// The files of the state, in the order in which reads are likely to need them. Newer segments have more current values.
+    pub(super) fn files_by_use(&self) -> Vec<PathBuf> {
+        let names = self.disk.list(&self.dir).unwrap_or_default();
+        let segments = names.iter().rev().filter(|name| name.ends_with(kept::ENDING));
+        std::iter::once(self.current()).chain(segments.map(|name| self.dir.join(name))).collect()
+    }
+
+    /// Returns a function that tells whether [`StateDir::close`] has been called.
+    pub(super) fn closing(&self) -> impl Fn() -> bool + Send + use<> {
+        let space = Arc::clone(&self.space);
+        move || space.state().closed
     }
 
     /// True if the current state waits for space on a full disk.

@@ -23,6 +23,8 @@ pub(crate) enum ChangeRequest {
     Remove(u64),
     /// Makes a learner a voter.
     Promote(u64),
+    /// Sets a member's leadership priority.
+    SetPriority(u64, u8),
 }
 
 impl ChangeRequest {
@@ -30,6 +32,7 @@ impl ChangeRequest {
         match self {
             ChangeRequest::Remove(id) => MemberChange::Remove(NodeId(id)),
             ChangeRequest::Promote(id) => MemberChange::Promote(NodeId(id)),
+            ChangeRequest::SetPriority(id, priority) => MemberChange::SetPriority(NodeId(id), priority),
         }
     }
 }

@@ -32,6 +32,14 @@ impl Store {
         reached.await.map_err(|error| feature.refusal(&error, &|id| self.member_name(id)))
     }
 
+    /// Whether the cluster has timelines. This waits briefly if the level is about to rise, as in a new cluster.
+    #[doc(hidden)]
+    pub async fn records_history(&self) -> bool {
+        let parts = &*self.0;
+        let clock = &*parts.environment.clock;
+        parts.levels.require(crate::timelines::LEVEL, clock, 2 * parts.election_timeout).await.is_ok()
+    }
+
     /// The feature level and the members' releases, for operators.
     #[doc(hidden)]
     #[must_use]

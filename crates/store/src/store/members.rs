@@ -211,7 +211,7 @@ impl Store {
     }
 
     /// Asks the leader for a change, and waits until it is visible in the configuration here.
-    async fn request_change(
+    pub(crate) async fn request_change(
         &self,
         request: ChangeRequest,
         is_done: impl Fn(&Configuration) -> bool,

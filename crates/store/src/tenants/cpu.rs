@@ -1,7 +1,5 @@
 //! Keeps a tenant's long work from delaying its neighbors: the work yields the CPU frequently, and the tenant pays for it.
 
-use std::cell::Cell;
-use std::rc::Rc;
 use std::time::Duration;
 
 /// Long work yields the CPU after this time. The kernel would let it run for milliseconds, and a write passes through
@@ -17,30 +15,21 @@ const WAIT_MAX: Duration = Duration::from_secs(600);
 /// How often a waiting range write checks whether a job has finished or the limit has changed.
 const POLL: Duration = Duration::from_millis(100);
 
-/// Runs long work on the current thread, and lets other threads use the CPU in between. Also returns the time that the
-/// work took, without these pauses.
-pub fn run_yielding<T>(now: impl Fn() -> Duration + Clone + 'static, work: impl FnOnce() -> T) -> (T, Duration) {
-    let began = now();
-    let paused = Rc::new(Cell::new(Duration::ZERO));
-    let mut slice_ends = began + TIME_SLICE;
-    let hook = {
-        let now = now.clone();
-        let paused = Rc::clone(&paused);
-        move || {
-            let yielded = now();
-            if yielded < slice_ends {
-                return;
-            }
-            std::thread::yield_now();
-            let resumed = now();
-            let pause = resumed.saturating_sub(yielded);
-            paused.set(paused.get() + pause);
-            // Threads that never yield would starve this work if it always stopped after the shortest slice.
-            slice_ends = resumed + (pause / 2).clamp(TIME_SLICE, TIME_SLICE_MAX);
+/// Runs long work on the current thread, and lets other threads use the CPU in between.
+pub fn run_yielding<T>(now: impl Fn() -> Duration + 'static, work: impl FnOnce() -> T) -> T {
+    let mut slice_ends = now() + TIME_SLICE;
+    let hook = move || {
+        let yielded = now();
+        if yielded < slice_ends {
+            return;
         }
+        std::thread::yield_now();
+        let resumed = now();
+        let pause = resumed.saturating_sub(yielded);
+        // Threads that never yield would starve this work if it always stopped after the shortest slice.
+        slice_ends = resumed + (pause / 2).clamp(TIME_SLICE, TIME_SLICE_MAX);
     };
-    let result = kontiki_kv::with_pauses(hook, work);
-    (result, now().saturating_sub(began + paused.get()))
+    kontiki_kv::with_pauses(hook, work)
 }
 
 /// The CPU time of a tenant's range writes that its limit has not covered yet. A committed command must be applied

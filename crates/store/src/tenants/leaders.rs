@@ -1,4 +1,6 @@
 //! Spreads the leaderships over the members. Elections do that by chance, but a member that was away returns with none.
+//!
+//! Only members with the same priority share their leaderships. Raft itself moves them to a member with a higher one.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,8 +23,10 @@ impl Host {
         let (own, mut pause, mut led_before) = (NodeId(self.site.identity.member_id), LOOK_EVERY, 0);
         loop {
             self.site.sleep(pause).await;
-            let mut counts: BTreeMap<NodeId, usize> =
-                self.founders().into_iter().map(|(id, _)| (NodeId(id), 0)).collect_map();
+            let cluster = Arc::clone(&self.roster.borrow().configuration);
+            let is_equal = |id: &NodeId| cluster.attributes(*id).priority == cluster.attributes(own).priority;
+            let voters = self.founders().into_iter().map(|(id, _)| NodeId(id));
+            let mut counts: BTreeMap<NodeId, usize> = voters.filter(is_equal).map(|id| (id, 0)).collect_map();
             let mut led = Vec::new();
             for slot in self.slots().values() {
                 let replica = &slot.shared().replica;

@@ -70,11 +70,16 @@ impl Roster {
         if let Some(id) = cluster.members().into_iter().find(is_missing) {
             return Some(MemberChange::AddLearner { id, promote: should_vote(id) });
         }
-        match group.learners.iter().find(|id| should_vote(**id)) {
+        let change_of_votes = match group.learners.iter().find(|id| should_vote(**id)) {
             Some(id) => (!group.attributes(*id).promote).then_some(MemberChange::Promote(*id)),
             // Only after all that stay have their votes, so that the data never has fewer copies than it must.
             None => group.voters.iter().find(|id| leaving.contains(&id.0)).map(|id| MemberChange::Demote(*id)),
-        }
+        };
+        change_of_votes.or_else(|| {
+            let priority = |id: NodeId| cluster.attributes(id).priority;
+            let differs = |id: &NodeId| cluster.is_member(*id) && group.attributes(*id).priority != priority(*id);
+            group.members().into_iter().find(differs).map(|id| MemberChange::SetPriority(id, priority(id)))
+        })
     }
 }
 
@@ -123,6 +128,8 @@ impl Host {
                 continue;
             }
             // IDs are random, so a new voter gets its share of the leaderships.
+            let priority = |id: NodeId| roster.configuration.attributes(id).priority;
+            let promoted = promoted.filter(|to| priority(*to) >= priority(own));
             if let Some(to) = promoted.filter(|_| slot.id.is_multiple_of(group.voters.len() as u64)) {
                 self.orders.hand_over(GroupId(slot.id), to);
                 has_asked = true;

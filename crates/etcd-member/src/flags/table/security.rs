@@ -38,8 +38,9 @@ pub(super) const CLIENT_TLS: &[Flag] = &[
         "require-channel-binding",
         Bool,
         "false",
-        "In the tenant API, accept a certificate as a user only together with the connection's channel binding, as the \
-         JSON gateway does. Other HTTP clients then need a token, so a proxy does not lend them its certificate's user",
+        "Keep a proxy from lending an administrator's certificate to its clients. HTTP requests then need the \
+         connection's channel binding to reach a tenant with it, or to use the tenant API without a token. gRPC calls \
+         with that certificate are refused if they have a forwarding header",
     ),
     used(
         "client-cert-allowed-hostname",

@@ -58,8 +58,10 @@ impl TenantMachine {
         open.changed = has_commands.then_some(now).or(open.changed);
         open.machine.set_time(now);
         if is_short(&entries, site.template.operations_in_turn) {
+            let clock = &site.environment.clock;
+            let used = clock.busy_time();
             let applied = open.machine.apply(entries);
-            self.slot.shared().apply_time += site.now().saturating_sub(now);
+            self.slot.shared().apply_time += clock.busy_time().saturating_sub(used);
             return applied;
         }
 
@@ -72,7 +74,10 @@ impl TenantMachine {
         let slot = Arc::downgrade(&self.slot);
         let clock = Arc::clone(&site.environment.clock);
         let work = move || {
-            let (finished, time) = run_yielding(move || clock.now(), || job.run());
+            let used = clock.busy_time();
+            let slices = Arc::clone(&clock);
+            let finished = run_yielding(move || slices.now(), || job.run());
+            let time = clock.busy_time().saturating_sub(used);
             let breadth = finished.commands().filter_map(Breadth::of_command).max();
             *result.lock() = Some(JobResult { finished, time, breadth });
             if let Some(slot) = slot.upgrade() {

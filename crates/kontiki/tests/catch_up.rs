@@ -1,0 +1,33 @@
+//! A member that was down gets the entries that it has missed, or a snapshot if that is cheaper.
+
+use kontiki_api::rpc::PutRequest;
+
+use crate::support::{Cluster, told, wait_for};
+
+async fn write_mebibytes(cluster: &Cluster, leader: usize, count: usize, key: impl Fn(usize) -> String) {
+    for number in 0..count {
+        let put = PutRequest { key: key(number).into(), value: vec![7; 1 << 20].into(), ..Default::default() };
+        wait_for(async || cluster.kv(leader).put(put.clone()).await.map_err(|status| status.to_string())).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_large_state_is_sent_only_to_a_member_that_has_missed_half_as_much() {
+    // Only the leader knows what the others lack, so it must stay the same.
+    let mut cluster = Cluster::start(3, &["--election-timeout=5s"]).await;
+    let leader = cluster.wait_leader().await;
+    let follower = (leader + 1) % 3;
+    write_mebibytes(&cluster, leader, 40, |number| format!("key{number}")).await;
+
+    for (missed, needs_snapshot) in [(24, false), (80, true)] {
+        let endpoint = format!("--endpoints={}", cluster.client_url(follower));
+        told(cluster.directory(), &["ctl", "get", "none", &endpoint, "--command-timeout=60s"]);
+        cluster.kill(follower);
+        write_mebibytes(&cluster, leader, missed, |_| "missed".to_owned()).await;
+        // This waits for a checkpoint, after which the log is compacted.
+        let endpoint = format!("--endpoints={}", cluster.client_url(leader));
+        told(cluster.directory(), &["ctl", "snapshot", "save", "saved.db", &endpoint]);
+        cluster.start_member(follower).await;
+        assert_eq!(cluster.log(leader).contains("sending a snapshot"), needs_snapshot, "after {missed} MiB");
+    }
+}

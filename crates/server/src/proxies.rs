@@ -1,0 +1,31 @@
+//! `--require-channel-binding`: keeps a proxy from lending an administrator's certificate to its clients (decision 54).
+//!
+//! The certificate of a tenant is not restricted, because it is how a proxy for that tenant identifies itself.
+
+use http::{HeaderMap, Request};
+use tonic::Status;
+
+use crate::arrival::FirstHand;
+
+/// Proxies add these to the requests that they pass on.
+const FORWARDING_HEADERS: [&str; 4] = ["forwarded", "x-forwarded-for", "x-forwarded-proto", "via"];
+
+/// Checks an HTTP request that selects a tenant. A tenant without authentication would trust the certificate alone.
+pub(crate) fn check_http<B>(request: &Request<B>) -> Result<(), Status> {
+    if request.extensions().get::<FirstHand>().is_some() {
+        return Ok(());
+    }
+    Err(Status::permission_denied(
+        "kontiki: this member runs with --require-channel-binding, so HTTP clients cannot reach a tenant with an \
+         administrator's certificate. Use a certificate of that tenant, or `kontiki console`",
+    ))
+}
+
+/// Checks a gRPC call. etcd's clients send no channel binding, so only a proxy that declares itself can be refused.
+pub(crate) fn check_grpc(headers: &HeaderMap) -> Result<(), Status> {
+    let Some(header) = FORWARDING_HEADERS.into_iter().find(|name| headers.contains_key(*name)) else { return Ok(()) };
+    Err(Status::permission_denied(format!(
+        "kontiki: this member runs with --require-channel-binding, and the header {header} shows that a proxy has \
+         forwarded this call with an administrator's certificate. Give the proxy a certificate of one tenant"
+    )))
+}
