@@ -85,20 +85,6 @@ impl<'d> Heads<'d> {
         Ok(!self.list()?.heads.is_empty())
     }
 
-    /// A warning for whoever combines several of the directory's files, unless heads show that they are from one history.
-    pub fn ambiguity(&self) -> Option<String> {
-        let reason = match self.exist() {
-            Ok(true) => return None,
-            Ok(false) => "they were written below feature level 1".to_owned(),
-            Err(error) => format!("their heads cannot be listed ({error})"),
-        };
-        Some(format!(
-            "nothing shows that these files are from one copy of the cluster, because {reason}. If a clone, or members \
-             that a forced recovery left behind, could write to this destination, the files may combine to a state that \
-             never existed"
-        ))
-    }
-
     /// Whoever descends from these places owns the directory. There are as few as possible, for a caller that knows only the
     /// end of its history.
     pub fn last_places(&self) -> Result<Vec<Place>, DestinationError> {

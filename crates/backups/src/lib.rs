@@ -14,6 +14,7 @@ pub mod destination;
 pub mod flags;
 pub mod heads;
 mod host;
+pub mod recorded;
 pub mod retention;
 pub mod scheduler;
 pub mod time;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use kontiki_backups::destination::{Destination, PART};
 use kontiki_backups::heads::Heads;
+use kontiki_backups::recorded::Recorded;
 use kontiki_code_size::{ColdSort, CollectTree};
 
 use crate::error::BackupError;
@@ -146,6 +147,11 @@ impl Repository {
     /// The record of whose files it has.
     pub fn heads(&self) -> Heads<'_> {
         Heads::of(&*self.destination, &self.name.to_string())
+    }
+
+    /// Which backups are known to be from one history.
+    pub fn recorded(&self) -> Recorded<'_> {
+        Recorded::of(&*self.destination, &self.name.to_string())
     }
 
     /// Its path in full, for people.

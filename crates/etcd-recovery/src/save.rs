@@ -31,6 +31,8 @@ pub struct Snapshot {
     pub last_change: Option<String>,
     /// For release 0.1.3, this identifies the cluster that takes a scheduled backup of a tenant.
     pub token: Option<BackupToken>,
+    /// The cluster is known to record its history.
+    pub is_recorded: bool,
 }
 
 /// Saves a snapshot. If that fails, its files are removed.
@@ -40,6 +42,9 @@ pub fn save(repository: &Repository, snapshot: &Snapshot, source: Source<'_>) ->
         return Err(BackupError::NoLeader);
     }
     let number = repository.backups()?.next_number();
+    if snapshot.is_recorded {
+        repository.recorded().begin_at(number.into())?;
+    }
     let name =
         BackupName { number, time: header.taken_ms, revision: header.revision, member: header.member_id, timeline };
     let saved = write(repository, name, snapshot, source);

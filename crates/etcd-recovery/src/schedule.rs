@@ -105,6 +105,7 @@ impl Subject for Member<'_> {
         let began = shared.host.now();
         // Its backup would count for the retention, and become the base of a restore.
         shared.store.check_agreement().map_err(BackupError::Diverged)?;
+        let is_recorded = shared.host.wait(shared.store.records_history())?;
         let mut stream = shared.host.wait(shared.store.snapshot_stream())?.map_err(BackupError::NoSnapshot)?;
         if !shared.may_add_to(&chosen.repository)? {
             return Ok(None);
@@ -116,6 +117,7 @@ impl Subject for Member<'_> {
             timeline: Some(chosen.timeline),
             last_change: shared.fingerprint(header.revision)?,
             token: None,
+            is_recorded,
         };
         let backup =
             save::save(&chosen.repository, &snapshot, &mut save::blobs(&mut stream, &|| shared.is_stopping()))?;

@@ -50,7 +50,7 @@ use change_logs::{Activity, ChangeLogs};
 pub use choice::{Candidate, ChoiceError, Origin, Owner, TenantBackups};
 pub use comparison::Comparison;
 use directories::{Directories, Selected};
-pub use directories::{branch_name, directory, saved_directory};
+pub use directories::{branch_name, directory};
 pub use member::Member;
 
 /// How often the member goes through its tenants.
@@ -271,6 +271,7 @@ impl Subject for Tenant<'_> {
         }
         // Before the snapshot, which must not be older than the beginning of its timeline.
         let recorded = self.logs.activity(id).timeline_in(&repository);
+        let is_recorded = member.process().wait(open.store().records_history())?;
         let mut stream = member.process().wait(open.store().snapshot_stream())?.map_err(BackupError::NoSnapshot)?;
         if !state.may_add_to(&repository)? {
             return Ok(None);
@@ -283,7 +284,7 @@ impl Subject for Tenant<'_> {
         };
         let last_change = state.fingerprint(header.revision)?;
         let estimate = stream.estimated_bytes();
-        let snapshot = Snapshot { header, estimate, timeline: Some(timeline), last_change, token };
+        let snapshot = Snapshot { header, estimate, timeline: Some(timeline), last_change, token, is_recorded };
         let backup = save::save(&repository, &snapshot, &mut save::blobs(&mut stream, &|| member.is_stopping()))?;
         self.saved.set(Some(Saved { name: backup.name, index: header.index }));
         self.is_revived.set(false);

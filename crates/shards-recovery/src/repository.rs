@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use kontiki_backups::destination::{Destination, PART};
 use kontiki_backups::heads::Heads;
+use kontiki_backups::recorded::Recorded;
 use kontiki_backups::time::compact;
 use kontiki_backups::{Host, Interrupted};
 use kontiki_code_size::{ColdSort, CollectTree};
@@ -184,6 +185,11 @@ impl Repository {
     /// The record of whose files it has.
     pub fn heads(&self) -> Heads<'_> {
         Heads::of(&*self.destination, &self.directory())
+    }
+
+    /// Which backups are known to be from one history.
+    pub fn recorded(&self) -> Recorded<'_> {
+        Recorded::of(&*self.destination, &self.directory())
     }
 
     /// Names begin with the time, which is only for people.

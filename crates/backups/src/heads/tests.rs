@@ -254,12 +254,3 @@ fn the_last_writer_is_the_member_with_the_newest_head() {
     }
     assert_eq!((heads.exist().unwrap(), heads.last_writer().unwrap()), (true, NonZeroU64::new(5)));
 }
-
-#[test]
-fn files_are_ambiguous_until_their_directory_has_a_head() {
-    let storage = Memory::default();
-    let heads = Heads::of(&storage, "backups");
-    assert!(heads.ambiguity().unwrap().contains("below feature level 1"));
-    assert_eq!(heads.advance(&Cluster::new(1)).unwrap(), Ownership::Own);
-    assert_eq!(heads.ambiguity(), None);
-}

@@ -245,8 +245,10 @@ fn descends(directories: &Directories<'_>, branch: u32) -> Result<bool, BackupEr
     if places.is_empty() {
         // Tokens show only some copies, so a restore also warns of a directory without heads.
         let found = Found::in_directory(&repository, &repository.backups()?)?;
-        // After this, the member knows the token of every listed file that this cluster has written.
-        member.process().wait(host.catch_up())??;
+        if found.has_foreign(&directories.tokens()) {
+            // After this, the member knows the token of every listed file that this cluster has written.
+            member.process().wait(host.catch_up())??;
+        }
         return Ok(!found.has_foreign(&directories.tokens()));
     }
     let known = host.replica(record.id).saved_place.map(History::ending_at).unwrap_or_default();

@@ -14,7 +14,7 @@ use kontiki_store::tenants::{BackupToken, BackupTokens, ClusterBranch, Host, Rec
 
 use super::cluster_branch::{self, Catalog, Cluster};
 use super::member::Member;
-use super::settings::{NO_BRANCH, SavedTenant, SettingsDirectory};
+use super::settings::SettingsDirectory;
 use crate::error::BackupError;
 use crate::legacy::tokens::{self, Found};
 use crate::names::{Branch, RepositoryName};
@@ -33,12 +33,6 @@ pub fn directory(name: &str) -> String {
 /// The name of a tenant's branch directory. The ID of a tenant is never used again, so it also names its one lineage.
 pub fn branch_name(id: u64, number: u32) -> RepositoryName {
     RepositoryName { cluster: id, branch: Some(Branch { lineage: id, number }) }
-}
-
-/// The directory that saved settings name for a tenant, at the cluster's destination. `None` if it had none yet.
-pub fn saved_directory(whole: &Arc<dyn Destination>, tenant: &SavedTenant) -> Option<Repository> {
-    let destination: Arc<dyn Destination> = Arc::new(Subdirectory::new(whole, &directory(&tenant.name)));
-    (tenant.branch != NO_BRANCH).then(|| Repository::new(&destination, branch_name(tenant.id, tenant.branch)))
 }
 
 /// The number of a tenant's new branch. A copy of the cluster may move the tenant at the same time, even at another destination,

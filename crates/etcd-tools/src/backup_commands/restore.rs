@@ -136,7 +136,7 @@ fn restore(args: &RestoreArgs, location: &Location, member: &MemberFlags) -> Res
         Failure::caused_by(problem).advising(Some(advice.to_owned()))
     })?;
     changes.begin_after(file.header().index);
-    let default = (&chain.base.name, &file);
+    let default = (&chain, &file);
     let tenants = Tenants::plan(&args.tenants, location, &found, default, (!is_exact).then_some(target))?;
     let progress = Progress::of_bytes("restoring", chain.base.bytes);
     let mut unreadable = None;

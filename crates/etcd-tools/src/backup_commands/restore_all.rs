@@ -24,7 +24,7 @@ use kontiki_store::{RestoreOptions, Restored, SnapshotError, SnapshotFile};
 use serde_json::Value;
 
 use super::location::Location;
-use crate::restore_target::warn_of_ambiguous_tenants;
+use crate::restore_target::AmbiguousTenants;
 use crate::tenant::{backups, omissions, restore_all};
 
 // The other tenants of the restored cluster.
@@ -66,13 +66,13 @@ pub struct Tenants {
 }
 
 impl Tenants {
-    /// `None` without `--all`, and if the cluster had no other tenants. `base` is the default tenant's backup, and
-    /// `default` its file. Without a `target`, the tenants' backups that were taken with it are restored.
+    /// `None` without `--all`, and if the cluster had no other tenants. `chain` has the default tenant's files, and
+    /// `default` is its backup. Without a `target`, the tenants' backups that were taken with it are restored.
     pub fn plan(
         flags: &TenantFlags,
         location: &Location,
         found: &Lineage,
-        (base, default): (&BackupName, &SnapshotFile),
+        (chain, default): (&Chain, &SnapshotFile),
         target: Option<Target>,
     ) -> Result<Option<Tenants>, Failure> {
         if !flags.all {
@@ -82,7 +82,7 @@ impl Tenants {
         let moment = if let Some(Target::Time(moment)) = target { Some(moment) } else { None };
         let cluster = match target {
             Some(_) => choose_cluster(&destination, flags, found, default, moment)?,
-            None => manual_cluster(&destination, found, base, default)?,
+            None => manual_cluster(&destination, found, &chain.base.name, default)?,
         };
         let Some(cluster) = cluster else { return Ok(None) };
         let until = if target.is_none() { Some(cluster.time) } else { moment };
@@ -101,10 +101,6 @@ impl Tenants {
 
         let mut served: Vec<&SavedTenant> = settings.served().filter(|it| !flags.except.contains(&it.name)).collect();
         served.sort_by_key(|tenant| &tenant.name);
-        // Without a target, the settings name every file.
-        if target.is_some() {
-            warn_of_ambiguous_tenants(&destination, Some(&found.repository), &served);
-        }
         let names: BTreeSet<String> = served.iter().map(|tenant| tenant.name.clone()).collect();
         let range = port_range_of(flags, location)?;
         let mut failed: BTreeSet<String> = unlisted.into_keys().collect();
@@ -149,6 +145,12 @@ impl Tenants {
                  use the range of one member, or --without-ports",
             ));
         }
+        let mut ambiguous = AmbiguousTenants::default();
+        ambiguous.check("default", &found.repository, chain);
+        for (tenant, point) in new.iter().zip(&points) {
+            ambiguous.check(&tenant.name, &point.repository, &point.chain);
+        }
+        ambiguous.warn();
         let newest_ms = points.iter().map(|point| point.chain.until().min(until.unwrap_or(u64::MAX))).max();
         omissions::warn_of_stale_settings(&omitted, newest_ms.unwrap_or(0));
         Ok(Some(Tenants { settings, saved_ms, target, new, points }))

@@ -21,7 +21,7 @@ use tokio::runtime::Runtime;
 
 use super::restore::RestoreFlags;
 use super::{backups, omissions};
-use crate::restore_target::warn_of_ambiguous_tenants;
+use crate::restore_target::AmbiguousTenants;
 use crate::tenants::upload::Restore;
 use crate::tenants::{Admin, show};
 
@@ -58,6 +58,7 @@ struct Restorer<'r> {
     present: BTreeMap<String, Vec<Present>>,
     /// Whether the cluster has received all bindings and name histories.
     has_identities: bool,
+    ambiguous: AmbiguousTenants,
 }
 
 /// Restores every tenant that it can, and fails if any is left.
@@ -98,13 +99,22 @@ pub fn run(runtime: &Runtime, admin: &Admin, flags: &RestoreFlags, as_json: bool
     }
 
     let present = present(&list);
-    let mut restorer =
-        Restorer { runtime, admin, flags, destination, target, saved: &saved, sets, present, has_identities: false };
+    let mut restorer = Restorer {
+        runtime,
+        admin,
+        flags,
+        destination,
+        target,
+        saved: &saved,
+        sets,
+        present,
+        has_identities: false,
+        ambiguous: AmbiguousTenants::default(),
+    };
     let mut tenants: Vec<&SavedTenant> = saved.served().filter(|it| !flags.except.contains(&it.name)).collect();
     tenants.sort_by_key(|tenant| &tenant.name);
     // Stale settings may list a tenant that has been replaced since.
     tenants.retain(|tenant| !failed.contains_key(&tenant.name));
-    warn_of_ambiguous_tenants(&restorer.destination, None, &tenants);
     let mut newest_ms = 0;
     let mut restored = Vec::new();
     let mut skipped = Vec::new();
@@ -147,6 +157,7 @@ pub fn run(runtime: &Runtime, admin: &Admin, flags: &RestoreFlags, as_json: bool
         }
     }
 
+    restorer.ambiguous.warn();
     omissions::warn_of_stale_settings(&omitted, newest_ms);
     let deleted = saved.deleted_names();
     print_text(&if as_json {
@@ -305,6 +316,7 @@ impl Restorer<'_> {
                 time::show(point.chain.base.name.time)
             );
         }
+        self.ambiguous.check(&tenant.name, &point.repository, &point.chain);
         let settings = self.settings_of(tenant);
         let restore =
             Restore { bump_revision: self.flags.bump_revision, settings: Some(settings.clone()), ..Restore::default() };

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use super::fixture::{FROM_BACKUPS, Fixture};
-use crate::support::{Cluster, until};
+use crate::support::{Cluster, eventually, run, until};
 
 const ROOT: &str = "--user=root:rootpw";
 
@@ -134,4 +134,41 @@ async fn a_copys_token_in_one_tenants_directory_moves_the_whole_cluster_to_a_new
     std::fs::copy(&own, format!("{serial}-12345678")).unwrap();
     cluster.start_all().await;
     until("the settings have moved", || branches() == 2);
+}
+
+/// The first head of a directory must not vouch for the files that were there before.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_warns_until_it_starts_from_backups_of_feature_level_1() {
+    let fixture = Fixture::since("0.1.3", "etcd").next().unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let destination = directory.path();
+    let to = format!("--backup-to={}", destination.display());
+    let mut cluster = started(&fixture, &["--hold-feature-level", &to, "--backup-changes-interval=1s"]).await;
+    let put = format!("ctl --tenant=shop put 0 new --endpoints={}", cluster.client_url(0));
+    let has =
+        |name: &str| entries(&destination.join("tenants/shop")).iter().any(|it| !entries(&it.join(name)).is_empty());
+    until("the tenant has a change log", || !fixture.retry(&put).is_empty() && has("changes"));
+    let restart = async |cluster: &mut Cluster, flag: &str| {
+        for index in 0..cluster.size() {
+            cluster.kill(index);
+            let flags = cluster.flags(index).into_iter().filter(|flag| flag != "--hold-feature-level");
+            cluster.set_flags(index, flags.chain([flag.to_owned()]).collect());
+        }
+        cluster.start_all().await;
+    };
+    let warns_of_shop = || {
+        let scratch = tempfile::tempdir().unwrap();
+        let from = format!("--from={}", destination.display());
+        eventually(|| {
+            let (status, _, warnings) = run(scratch.path(), &["backup", "restore", "--all", "--without-ports", &from]);
+            let is_named = |line: &str| line.contains("together with the other tenants") && line.contains("shop");
+            if status.success() { Ok(warnings.lines().any(is_named)) } else { Err(warnings) }
+        })
+    };
+
+    restart(&mut cluster, "--backup-interval=1h").await;
+    until("the tenant has a head", || !fixture.retry(&put).is_empty() && has("heads"));
+    assert!(warns_of_shop() || has("recorded"));
+    restart(&mut cluster, "--backup-interval=1s").await;
+    until("the warning has ended", || !fixture.retry(&put).is_empty() && !warns_of_shop());
 }

@@ -19,6 +19,7 @@ fn restore(site: &Site, at: usize, destination: &Path, extra: &[&str]) -> Result
     let command = ["backup", "restore", "--all", "--from", destination.to_str().unwrap()];
     let words: Vec<&str> = command.into_iter().chain(flags.map(String::as_str)).chain(extra.iter().copied()).collect();
     let (status, out, error) = run(site.cluster.directory(), &words);
+    assert!(!error.contains("nothing shows"), "these clusters have always recorded their history: {error}");
     if status.success() { Ok(out) } else { Err(error) }
 }
 
@@ -411,9 +412,8 @@ async fn the_settings_of_a_copy_do_not_claim_or_hide_the_originals_later_changes
     original.cluster.kill(0);
     let first = std::fs::read_dir(destination.join("tenants/shop")).unwrap().next().unwrap().unwrap().path();
 
-    // A file in the place of the tenant's new branch makes its backup fail.
     let obstacle = PathBuf::from(format!("{}-2", first.display()));
-    std::fs::write(&obstacle, "").unwrap();
+    std::fs::write(&obstacle, "").unwrap(); // a file in the place of the tenant's new branch makes its backup fail
     copy.refuses(&format!("backup now --all --to {to}"), "were not backed up: shop");
     assert!(restore(&Site::prepare(1, &[]), 0, destination, &[]).unwrap_err().contains("--except shop"));
 

@@ -95,7 +95,11 @@ fn attempt(
 ) -> Result<(Backup, Summary), BackupError> {
     let host = &repository.host;
     let backups = repository.backups()?;
-    let (base, previous) = base(repository, &backups, plan)?;
+    let (mut base, mut previous) = base(repository, &backups, plan)?;
+    // Layers that were written without heads may be from another copy of the cluster.
+    if is_recorded && base != Timestamp::ZERO && !repository.recorded().covers(base.0)? {
+        (base, previous) = Default::default();
+    }
     // A command that writes the files itself may use any destination, whose files say nothing about the timeline of the stores.
     if plan.author != Author::Command {
         host.wait(timeline::start(client, &backups, &repository.change_log()?))??;
@@ -110,7 +114,11 @@ fn attempt(
     plan.is_capturing.store(false, Relaxed);
     let saving = Saving { repository, client, plan, captured: &captured, at, previous: &previous };
     // The capture has waited for the transactions up to its timestamp.
-    let recorded = if is_recorded { Branches { repository, client, author: plan.author }.announce() } else { Ok(()) };
+    let record = || -> Result<(), BackupError> {
+        Branches { repository, client, author: plan.author }.announce()?;
+        Ok(repository.recorded().begin_at(at.0)?)
+    };
+    let recorded = if is_recorded { record() } else { Ok(()) };
     let pieces = match recorded {
         Ok(()) => host.wait(saving.all_ranges())?,
         Err(problem) => Err(problem),

@@ -130,6 +130,7 @@ pub fn write_as_copy(world: &mut World, member: &Host, tenant: &Record, nonce: u
         timeline: backup.name.timeline,
         last_change: None,
         token: Some(token),
+        is_recorded: false,
     };
     let mut content = Some(content.into());
     let written = save::save(&repository, &snapshot, &mut || Ok(content.take())).ok()?;

@@ -86,7 +86,9 @@ pub async fn verify(all: Vec<Catalog>, reads_all: bool) -> Result<Answer, Failur
         let Repository { cluster, branch, .. } = found.repository;
         let title = title(&found.repository);
         let times = Window::describe_all(&found.windows());
-        super::source::warn_of_ambiguity(&found.repository).await;
+        if let Some(backup) = if reads_all { found.backups.first() } else { found.backups.last() } {
+            super::source::warn_of_ambiguity(&found.repository, backup.at.0).await;
+        }
         let host = found.repository.host.clone();
         let read = move || Ok::<_, BackupError>(verify::verify(&found, reads_all, &ProgressLine::default()));
         let Verification { files, problems } = host.unblock(read).await.map_err(restore_failed)?;

@@ -38,7 +38,7 @@ pub async fn run(command: &Command, connection: &Connection) -> Result<Answer, F
             let moment = Moment { backup: moment.backup.map(Timestamp), time: moment.time };
             let extent = if keyspace.keyspace.is_some() { source::Extent::Keyspace } else { source::Extent::Cluster };
             let mut chosen = source::choose(source, extent, moment, connection).await?;
-            source::warn_of_ambiguity(&chosen.repository).await;
+            source::warn_of_ambiguity(&chosen.repository, chosen.backup.at.0).await;
             let cluster = Cluster::open(connection).await?;
             let target = cluster.as_target(Overrides {
                 allows_open_access: *allow_open_access,

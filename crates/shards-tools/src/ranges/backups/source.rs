@@ -168,9 +168,10 @@ pub async fn last_writer(repository: &Repository) -> Option<NonZeroU64> {
     repository.with(|repository| Ok::<_, BackupError>(repository.heads().last_writer()?)).await.ok().flatten()
 }
 
-/// Even a single backup is combined from the layers of earlier ones.
-pub async fn warn_of_ambiguity(repository: &Repository) {
-    let found = repository.with(|repository| Ok::<_, BackupError>(repository.heads().ambiguity())).await;
+/// Even a single backup is combined from the layers of earlier ones. `position` is its timestamp.
+pub async fn warn_of_ambiguity(repository: &Repository, position: u64) {
+    let found =
+        repository.with(move |repository| Ok::<_, BackupError>(repository.recorded().ambiguity(position))).await;
     if let Ok(Some(warning)) = found {
         eprintln!("WARNING: {}", printable(&warning));
     }
