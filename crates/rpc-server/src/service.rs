@@ -29,7 +29,7 @@ pub struct Arrival {
     pub certificate_name: Option<Arc<str>>,
     /// The start of validity of that certificate, in seconds since 1970.
     pub certificate_not_before: Option<i64>,
-    /// The [channel binding](kontiki_tls::channel_binding) of a connection with such a certificate.
+    /// The [channel binding](kontiki_tls::channel_binding) of a connection whose client has a certificate.
     pub channel_binding: Option<String>,
     /// The host name that the client has asked for in its TLS handshake.
     pub server_name: Option<Box<str>>,

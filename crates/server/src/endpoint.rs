@@ -114,12 +114,20 @@ impl Service for Endpoint {
         }
         let client = self.identify(arrival, &mut request);
         let is_guarded = self.guards_against_proxies(arrival, &client);
-        let Some(selection) = Selection::of(self.tenant, client, arrival, &mut request) else {
-            return Box::pin(web::respond(&self.server, self.kind, arrival.secure, request));
+        let selection = Selection::of(self.tenant, client, arrival, &mut request);
+        // The default tenant asks for a token if it has authentication.
+        let relies_on_certificate = || {
+            selection.is_some() || !self.server.store.auth_enabled() && !web::is_for_monitoring(request.uri().path())
         };
-        if is_guarded && let Err(status) = proxies::check_http(&request) {
+        if is_guarded
+            && relies_on_certificate()
+            && let Err(status) = proxies::check_http(&request)
+        {
             return Box::pin(std::future::ready(web::refuse(&status)));
         }
+        let Some(selection) = selection else {
+            return Box::pin(web::respond(&self.server, self.kind, arrival.secure, request));
+        };
         Box::pin(tenant_call::http(&self.server, selection, arrival, self.kind, request))
     }
 }
@@ -156,6 +164,7 @@ impl Endpoint {
 
     fn guards_against_proxies(&self, arrival: &Arrival, client: &Client) -> bool {
         self.server.settings.requires_channel_binding
+            && self.kind != ListenerKind::Metrics
             && matches!(client, Client::Unconfined)
             && arrival.certificate_name.is_some()
     }

@@ -8,16 +8,17 @@ use tonic::Status;
 use crate::arrival::FirstHand;
 
 /// Proxies add these to the requests that they pass on.
-const FORWARDING_HEADERS: [&str; 4] = ["forwarded", "x-forwarded-for", "x-forwarded-proto", "via"];
+const FORWARDING_HEADERS: [&str; 6] =
+    ["forwarded", "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto", "x-real-ip", "via"];
 
-/// Checks an HTTP request that selects a tenant. A tenant without authentication would trust the certificate alone.
+/// Checks an HTTP request for a tenant that may have no authentication, and would then trust the certificate alone.
 pub(crate) fn check_http<B>(request: &Request<B>) -> Result<(), Status> {
     if request.extensions().get::<FirstHand>().is_some() {
         return Ok(());
     }
     Err(Status::permission_denied(
         "kontiki: this member runs with --require-channel-binding, so HTTP clients cannot reach a tenant with an \
-         administrator's certificate. Use a certificate of that tenant, or `kontiki console`",
+         administrator's certificate. Use a certificate of that tenant, `kontiki console`, or for metrics --listen-metrics-urls",
     ))
 }
 

@@ -112,6 +112,11 @@ fn a_proxy_does_not_lend_its_certificate(cluster: &Secured) {
     let login: serde_json::Value = serde_json::from_str(&login).unwrap();
     let list = send("GET /tenants", &format!("authorization: {}\r\n", login["token"].as_str().unwrap()), "");
     assert!(list.contains(r#""tenants":["#), "{list}");
+
+    cluster.run("kontiki ctl auth disable");
+    let refusal = send("DELETE /tenants/shop", "", "");
+    assert!(refusal.contains("--require-channel-binding"), "{refusal}");
+    cluster.run("kontiki ctl auth enable");
 }
 
 fn undo_a_deletion(cluster: &Secured) {

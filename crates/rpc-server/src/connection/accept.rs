@@ -223,10 +223,7 @@ async fn handshake(
                 user: accepted.common_name.as_deref().map(Arc::from),
                 name: accepted.certificate_name().map(Arc::from),
                 not_before: accepted.certificate_not_before(),
-                channel_binding: accepted
-                    .common_name
-                    .as_ref()
-                    .and_then(|_| channel_binding(accepted.stream.get_ref().1)),
+                channel_binding: accepted.certificate_name().and_then(|_| channel_binding(accepted.stream.get_ref().1)),
                 trust: acceptor.watch(&accepted.stream),
             };
             Some((Socket::from(accepted.stream), certificate))
