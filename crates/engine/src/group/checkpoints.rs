@@ -97,7 +97,11 @@ impl<S: StateMachine> Group<S> {
     /// checkpoint, which may need their space.
     pub(super) fn make_room(&mut self, shared: &mut TurnContext) -> Result<(), EngineError> {
         let machine = &self.replica.machine;
-        if !self.is_low_on_space(shared) || machine.catch_up_bytes_max() <= shared.settings.trailing_bytes {
+        // A worker cannot change the log.
+        if shared.is_worker()
+            || !self.is_low_on_space(shared)
+            || machine.catch_up_bytes_max() <= shared.settings.trailing_bytes
+        {
             return Ok(());
         }
         self.cut_behind(shared, machine.checkpointed().position, shared.settings.trailing_entries)
