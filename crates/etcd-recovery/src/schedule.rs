@@ -43,6 +43,7 @@ struct Role {
     lineage: Option<u64>,
     writes_to: Option<(RepositoryName, Timeline)>,
     copied_revision: i64,
+    has_timelines: bool,
 }
 
 impl Subject for Member<'_> {
@@ -53,7 +54,13 @@ impl Subject for Member<'_> {
     fn role(&self) -> Role {
         let has_caught_up = *self.shared.store.caught_up().borrow();
         let writes_to = self.shared.current().map(|chosen| (chosen.repository.name, chosen.timeline));
-        Role { has_caught_up, lineage: self.shared.lineage(), writes_to, copied_revision: self.copied_revision() }
+        Role {
+            has_caught_up,
+            lineage: self.shared.lineage(),
+            writes_to,
+            copied_revision: self.copied_revision(),
+            has_timelines: self.shared.store.has_timelines(),
+        }
     }
 
     fn survey(&self) -> Result<Survey<Self::Backup>, BackupError> {
@@ -76,6 +83,10 @@ impl Subject for Member<'_> {
         };
         let Some(last) = repository.newest_whole(&self.list(repository)?, counts) else { return Ok(Survey::NoBackup) };
         if last.name.revision < self.copied_revision() {
+            return Ok(Survey::NoBackup);
+        }
+        // Every restore that starts from a backup from below feature level 1 has to warn.
+        if self.shared.store.has_timelines() && !repository.recorded().covers(last.name.number.into())? {
             return Ok(Survey::NoBackup);
         }
         // If the clock was set back, the last backup is in the future. The next one must not wait for that time.

@@ -42,9 +42,7 @@ pub struct AmbiguousTenants {
 impl AmbiguousTenants {
     /// Checks the files of one tenant.
     pub fn check(&mut self, name: &str, repository: &Repository, chain: &Chain) {
-        // The settings name the manual backups that were taken together, and any other one has a warning of its own.
-        let is_manual = chain.base.name.timeline.is_none() && !has_changes(chain);
-        if !is_manual && let Some(warning) = repository.recorded().ambiguity(chain.base.name.number.into()) {
+        if let Some(warning) = repository.recorded().ambiguity(chain.base.name.number.into()) {
             self.names.push(name.to_owned());
             self.warning.get_or_insert(warning);
         }

@@ -261,7 +261,8 @@ fn back_up(whole: &Arc<dyn Destination>, store: RemoteStore<'_>, subject: Subjec
     let choice = Choice { own, others, is_named_tenant: !matches!(subject, Subject::Default) };
     let repository = repository_for(&destination, &header, choice, &RemoteStore { has_timelines, ..store });
     let repository = repository.map_err(Failure::caused_by)?;
-    let snapshot = Snapshot { header, estimate, timeline: None, last_change: None, token: None, is_recorded: false };
+    let snapshot =
+        Snapshot { header, estimate, timeline: None, last_change: None, token: None, is_recorded: has_timelines };
     let backup = save::save(&repository, &snapshot, &mut source).map_err(Failure::caused_by)?;
     Ok(Saved { repository, backup, has_timelines, omits_tenants: headers.contains_key(TENANTS_HEADER) })
 }

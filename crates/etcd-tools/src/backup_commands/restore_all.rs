@@ -145,12 +145,15 @@ impl Tenants {
                  use the range of one member, or --without-ports",
             ));
         }
-        let mut ambiguous = AmbiguousTenants::default();
-        ambiguous.check("default", &found.repository, chain);
-        for (tenant, point) in new.iter().zip(&points) {
-            ambiguous.check(&tenant.name, &point.repository, &point.chain);
+        // Without a target, the settings name every file.
+        if target.is_some() {
+            let mut ambiguous = AmbiguousTenants::default();
+            ambiguous.check("default", &found.repository, chain);
+            for (tenant, point) in new.iter().zip(&points) {
+                ambiguous.check(&tenant.name, &point.repository, &point.chain);
+            }
+            ambiguous.warn();
         }
-        ambiguous.warn();
         let newest_ms = points.iter().map(|point| point.chain.until().min(until.unwrap_or(u64::MAX))).max();
         omissions::warn_of_stale_settings(&omitted, newest_ms.unwrap_or(0));
         Ok(Some(Tenants { settings, saved_ms, target, new, points }))

@@ -148,7 +148,8 @@ pub fn run(runtime: &Runtime, admin: &Admin, flags: &RestoreFlags, as_json: bool
                 failed.insert(name.clone(), failure.in_one_line());
                 // If the cluster is unavailable, every further tenant would only wait for a timeout.
                 let advice = "Repeat the command to continue with the remaining tenants".to_owned();
-                runtime.block_on(admin.find(name)).map_err(|failure| failure.advising(Some(advice)))?;
+                let found = runtime.block_on(admin.find(name)).inspect_err(|_| restorer.ambiguous.warn());
+                found.map_err(|failure| failure.advising(Some(advice)))?;
                 continue;
             }
         };

@@ -96,8 +96,9 @@ fn attempt(
     let host = &repository.host;
     let backups = repository.backups()?;
     let (mut base, mut previous) = base(repository, &backups, plan)?;
+    let marks = repository.recorded().marks()?;
     // Layers that were written without heads may be from another copy of the cluster.
-    if is_recorded && base != Timestamp::ZERO && !repository.recorded().covers(base.0)? {
+    if !marks.contains(&base.0) {
         (base, previous) = Default::default();
     }
     // A command that writes the files itself may use any destination, whose files say nothing about the timeline of the stores.
@@ -115,11 +116,19 @@ fn attempt(
     let saving = Saving { repository, client, plan, captured: &captured, at, previous: &previous };
     // The capture has waited for the transactions up to its timestamp.
     let record = || -> Result<(), BackupError> {
-        Branches { repository, client, author: plan.author }.announce()?;
-        Ok(repository.recorded().begin_at(at.0)?)
+        if is_recorded {
+            Branches { repository, client, author: plan.author }.announce()?;
+        }
+        // The only backup of a directory has nothing to be mixed with.
+        if is_recorded || backups.is_empty() {
+            repository.recorded().mark(at.0)?;
+        }
+        // Later marks may be those of backups that are still being written.
+        let oldest = backups.first().map_or(0, |oldest| oldest.at.0);
+        marks.range(..oldest).for_each(|expired| repository.recorded().unmark(*expired));
+        Ok(())
     };
-    let recorded = if is_recorded { record() } else { Ok(()) };
-    let pieces = match recorded {
+    let pieces = match record() {
         Ok(()) => host.wait(saving.all_ranges())?,
         Err(problem) => Err(problem),
     };

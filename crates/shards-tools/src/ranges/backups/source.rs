@@ -168,11 +168,17 @@ pub async fn last_writer(repository: &Repository) -> Option<NonZeroU64> {
     repository.with(|repository| Ok::<_, BackupError>(repository.heads().last_writer()?)).await.ok().flatten()
 }
 
-/// Even a single backup is combined from the layers of earlier ones. `position` is its timestamp.
+/// Even a single backup is combined from the layers of earlier ones. `position` is its timestamp. Whoever has written a scheduled
+/// backup may still be adding to the change log.
 pub async fn warn_of_ambiguity(repository: &Repository, position: u64) {
-    let found =
-        repository.with(move |repository| Ok::<_, BackupError>(repository.recorded().ambiguity(position))).await;
-    if let Ok(Some(warning)) = found {
+    let check = move |repository: &Repository| {
+        let scheduled = repository.backups()?.into_iter().filter(|backup| backup.is_scheduled);
+        let positions: Vec<u64> = scheduled.map(|backup| backup.at.0).chain([position]).collect();
+        Ok::<_, BackupError>(repository.recorded().ambiguity_of_each(&positions))
+    };
+    let found = repository.with(check).await;
+    let unchecked = |error| Some(format!("cannot check that these files are from one copy of the cluster: {error}"));
+    if let Some(warning) = found.unwrap_or_else(unchecked) {
         eprintln!("WARNING: {}", printable(&warning));
     }
 }
