@@ -4,9 +4,10 @@ use kontiki_api::rpc::PutRequest;
 
 use crate::support::{Cluster, told, wait_for};
 
-async fn write_mebibytes(cluster: &Cluster, leader: usize, count: usize, key: impl Fn(usize) -> String) {
+async fn write_mebibytes(cluster: &Cluster, leader: usize, count: usize) {
     for number in 0..count {
-        let put = PutRequest { key: key(number).into(), value: vec![7; 1 << 20].into(), ..Default::default() };
+        let put =
+            PutRequest { key: format!("key{number}").into(), value: vec![7; 1 << 20].into(), ..Default::default() };
         wait_for(async || cluster.kv(leader).put(put.clone()).await.map_err(|status| status.to_string())).await;
     }
 }
@@ -17,17 +18,18 @@ async fn a_large_state_is_sent_only_to_a_member_that_has_missed_half_as_much() {
     let mut cluster = Cluster::start(3, &["--election-timeout=5s"]).await;
     let leader = cluster.wait_leader().await;
     let follower = (leader + 1) % 3;
-    write_mebibytes(&cluster, leader, 40, |number| format!("key{number}")).await;
 
-    for (missed, needs_snapshot) in [(24, false), (80, true)] {
+    // The first writes are the whole state, and the later ones a smaller part of it.
+    for missed in [48, 24] {
         let endpoint = format!("--endpoints={}", cluster.client_url(follower));
         told(cluster.directory(), &["ctl", "get", "none", &endpoint, "--command-timeout=60s"]);
         cluster.kill(follower);
-        write_mebibytes(&cluster, leader, missed, |_| "missed".to_owned()).await;
+        write_mebibytes(&cluster, leader, missed).await;
         // This waits for a checkpoint, after which the log is compacted.
         let endpoint = format!("--endpoints={}", cluster.client_url(leader));
         told(cluster.directory(), &["ctl", "snapshot", "save", "saved.db", &endpoint]);
         cluster.start_member(follower).await;
-        assert_eq!(cluster.log(leader).contains("sending a snapshot"), needs_snapshot, "after {missed} MiB");
+        let snapshots = cluster.log(leader).matches(r#""sending a snapshot""#).count();
+        assert_eq!(snapshots, 1, "after {missed} MiB");
     }
 }

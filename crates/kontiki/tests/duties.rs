@@ -232,6 +232,7 @@ fn every_background_task_has_a_duty_or_fails_visibly() {
         ("connections", "health reports the missing connection"),
         ("foreign_members", "it only reports alarms"),
         ("naming", "backups continue in the directory without a lineage"),
+        ("priority", "the member keeps its former priority, and a refusal is logged"),
         ("publishing", "health reports a member that has never started"),
         ("removal", "the removed member reports that it has no leader"),
         ("renewals", "keep-alive requests time out"),

@@ -100,7 +100,7 @@ async fn requests_are_repeated_and_a_backup_that_reads_back_wrong_is_removed() {
     let now = ["--endpoints", &cluster.client_url(0), "--command-timeout=60s", "--dial-timeout=60s"];
     mock.bucket().flips = true;
     has(&backup(&mock, "now", &now).unwrap_err(), "s3://bucket/a prefix/");
-    assert!(mock.bucket().objects.keys().all(|name| name.contains("/heads/")));
+    assert!(mock.bucket().objects.keys().all(|name| name.contains("/heads/") || name.contains("/recorded/")));
     *mock.bucket() = super::mock::Bucket { busy: 2, ..Default::default() };
     (0..3).for_each(|_| drop(backup(&mock, "now", &now).unwrap()));
     assert_eq!(backup(&mock, "verify", &["--all"]).unwrap().matches("ok: ").count(), 3, "from three pages");

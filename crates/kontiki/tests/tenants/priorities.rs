@@ -3,20 +3,14 @@
 use super::Site;
 use crate::support::wait_for;
 
-/// Waits until the members at these positions lead every tenant.
-async fn until_led_by(site: &Site, members: &[usize]) {
-    let mut ids = Vec::new();
-    for at in members {
-        let status = wait_for(async || site.cluster.status(*at).await.ok_or("no status".to_owned())).await;
-        ids.push(format!("{:x}", status.header.unwrap().member_id));
-    }
+/// Waits until the member at this position leads every tenant.
+async fn until_led_by(site: &Site, member: usize) {
     wait_for(async || {
         let list: serde_json::Value = serde_json::from_str(&site.insists("tenant list -w json")).unwrap();
         let leaders: Vec<_> = list["tenants"].as_array().unwrap().iter().map(|tenant| &tenant["leader"]).collect();
         let default = site.cluster.leader().await;
-        let is_done = default.is_some_and(|at| members.contains(&at))
-            && leaders.iter().all(|leader| ids.iter().any(|id| *leader == id));
-        is_done.then_some(()).ok_or(format!("{default:?} and {leaders:?} lead, instead of {ids:?}"))
+        let is_done = default == Some(member) && leaders.iter().all(|leader| **leader == format!("m{member}"));
+        is_done.then_some(()).ok_or(format!("{default:?} and {leaders:?} lead, instead of {member}"))
     })
     .await;
 }
@@ -30,19 +24,19 @@ async fn the_available_member_with_the_highest_priority_leads_all_tenants() {
     for number in 0..6 {
         site.insists(&format!("tenant create shop{number}"));
     }
-    until_led_by(&site, &[2]).await;
+    until_led_by(&site, 2).await;
 
     site.cluster.kill(2);
     for number in 0..6 {
         site.insists(&format!("ctl --tenant shop{number} put key value"));
     }
-    until_led_by(&site, &[1]).await;
+    until_led_by(&site, 1).await;
     site.cluster.start_member(2).await;
-    until_led_by(&site, &[2]).await;
+    until_led_by(&site, 2).await;
 
     site.cluster.kill(0);
     let flags = site.cluster.flags(0).into_iter().map(|flag| flag.replace("priority=1", "priority=255"));
     site.cluster.set_flags(0, flags.collect());
     site.cluster.start_member(0).await;
-    until_led_by(&site, &[0]).await;
+    until_led_by(&site, 0).await;
 }
