@@ -6,6 +6,7 @@
 mod background;
 mod nodes;
 mod objects;
+mod results;
 mod storage;
 
 use std::sync::Arc;
@@ -14,15 +15,14 @@ use std::time::{Duration, Instant};
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use kontiki_etcd_client::Connection;
-use kontiki_sync::Mutex;
 use tokio::task::JoinSet;
 use tonic::Status;
 
 use self::nodes::Node;
 pub use self::objects::OBJECTS_PER_NODE;
 use self::objects::Objects;
+pub use self::results::Results;
 use self::storage::Storage;
-use crate::etcd::tally::{Latencies, latencies};
 
 /// How long the watches may take to deliver the last events.
 const LAST_EVENTS: Duration = Duration::from_secs(10);
@@ -40,26 +40,6 @@ pub struct Plan {
     pub time_limit: Duration,
 }
 
-/// What a run has measured.
-#[derive(Clone, Debug)]
-pub struct Results {
-    /// All successful writes, including the heartbeats.
-    pub writes: Latencies,
-    pub heartbeats: Latencies,
-    pub list_pages: Latencies,
-    pub counts: Latencies,
-    /// From sending a put until a watch has delivered it.
-    pub watch_lag: Latencies,
-    pub compactions: u64,
-    /// Successful writes to watched keys, and the events that have arrived.
-    pub events_expected: u64,
-    pub events_received: u64,
-    /// Heartbeats and pod replacements that were due, but had not begun when the run ended.
-    pub not_sent: u64,
-    pub errors: u64,
-    pub first_error: Option<String>,
-}
-
 /// A store that has all objects of the nodes.
 pub struct Filled {
     plan: Plan,
@@ -74,22 +54,9 @@ pub fn fill<'a>(
     progress: &'a (dyn Fn(u64) + Sync),
 ) -> BoxFuture<'a, Result<Filled, Status>> {
     Box::pin(async move {
-        let results = Results {
-            writes: latencies(),
-            heartbeats: latencies(),
-            list_pages: latencies(),
-            counts: latencies(),
-            watch_lag: latencies(),
-            compactions: 0,
-            events_expected: 0,
-            events_received: 0,
-            not_sent: 0,
-            errors: 0,
-            first_error: None,
-        };
         let at_once = 2 * connections.len();
         let objects = Objects::new(&plan.prefix, plan.nodes);
-        let storage = Arc::new(Storage::new(objects, connections, plan.time_limit, Mutex::new(results)));
+        let storage = Arc::new(Storage::new(objects, connections, plan.time_limit));
         let created = stream::iter(0..plan.nodes).map(|number| Node::create(&storage, number)).buffered(at_once);
         let nodes = created.inspect_ok(|_| progress(OBJECTS_PER_NODE.into())).try_collect().await?;
         Ok(Filled { plan, storage, nodes })

@@ -64,8 +64,9 @@ fn a_read_whose_question_is_lost_is_asked_again_in_time() {
     read(&mut rig, 2);
     read(&mut rig, 2);
     rig.heal();
-    assert_eq!(rig.until(|rig| !rig.ledger(2).reads_done.is_empty()), ms(200));
-    assert_eq!((rig.ledger(2).reads_done.len(), reads_asked(&rig)), (2, 2));
+    assert_eq!(rig.until(|rig| !rig.ledger(2).reads_done.is_empty()), ms(10), "the second read has its own batch");
+    assert_eq!(rig.until(|rig| rig.ledger(2).reads_done.len() == 2), ms(190));
+    assert_eq!(reads_asked(&rig), 3);
 }
 
 #[test]

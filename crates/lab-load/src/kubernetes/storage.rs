@@ -14,8 +14,8 @@ use kontiki_etcd_client::Connection;
 use kontiki_sync::Mutex;
 use tonic::Status;
 
-use super::Results;
 use super::objects::{Object, Objects, Resource};
+use super::results::Results;
 use crate::etcd::tally::record;
 
 /// Events live for an hour. They share a lease for a minute, or until it has a thousand of them.
@@ -52,13 +52,8 @@ pub struct Storage {
 }
 
 impl Storage {
-    pub fn new(
-        objects: Objects,
-        connections: Vec<Arc<Connection>>,
-        time_limit: Duration,
-        results: Mutex<Results>,
-    ) -> Storage {
-        Storage { objects, connections, time_limit, results, lease: Default::default() }
+    pub fn new(objects: Objects, connections: Vec<Arc<Connection>>, time_limit: Duration) -> Storage {
+        Storage { objects, connections, time_limit, results: Mutex::default(), lease: Default::default() }
     }
 
     pub fn connection(&self, number: u32) -> &Connection {
