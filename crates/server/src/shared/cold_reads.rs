@@ -183,7 +183,7 @@ mod tests {
         let reads = ColdReads::new(6);
         reads.are_lists_cold.store(true, Relaxed);
         let (meeting, (sender, charged)) = (Arc::new(std::sync::Barrier::new(3)), mpsc::channel());
-        reads.prefetch(100, move || drop(meeting.wait()), move |time| sender.send(time).unwrap()).await;
+        reads.prefetch(100, move || _ = meeting.wait(), move |time| sender.send(time).unwrap()).await;
         assert_eq!((charged.try_iter().count(), reads.are_lists_cold()), (3, false));
     }
 
