@@ -19,13 +19,9 @@ pub fn target_of(time: Option<&str>, revision: Option<i64>) -> Result<Target, Fa
     .map_err(|problem| Failure::arguments(format!("--time: {problem}")))
 }
 
-fn has_changes(chain: &Chain) -> bool {
-    !chain.segments.is_empty() || chain.notes.is_some()
-}
-
 /// Warns if the backup and its changes could be from different copies of the cluster.
 pub fn warn_of_ambiguity(repository: &Repository, chain: &Chain) {
-    if has_changes(chain)
+    if (!chain.segments.is_empty() || chain.notes.is_some())
         && let Some(warning) = repository.recorded().ambiguity(chain.base.name.number.into())
     {
         eprintln!("WARNING: {warning}");

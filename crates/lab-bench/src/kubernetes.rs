@@ -7,6 +7,7 @@ use bytes::Bytes;
 use kontiki_api::rpc::{DeleteRangeRequest, RangeRequest};
 use kontiki_cli::Failure;
 use kontiki_cli::progress::Progress;
+use kontiki_etcd_client::keys::prefix_end;
 use kontiki_etcd_client::session::asked_to_end;
 use kontiki_etcd_client::{Connection, Context};
 use kontiki_lab_load::etcd::tally::Latencies;
@@ -75,17 +76,12 @@ fn settle(args: &BenchArgs) -> Result<Plan, Failure> {
     })
 }
 
-/// The end of the keys that begin with a text. No UTF-8 text has the byte 0xff.
-fn prefix_end(prefix: &str) -> Bytes {
-    let mut end = prefix.as_bytes().to_vec();
-    *end.last_mut().expect("the prefix is not empty") += 1;
-    end.into()
-}
-
 /// A compaction discards the history of all keys, which another application may need.
 async fn refuse_other_keys(context: &Context, prefix: &str) -> Result<(), Failure> {
     let everything = Bytes::from_static(b"\0");
-    for (key, range_end) in [(everything.clone(), prefix.to_owned().into()), (prefix_end(prefix), everything)] {
+    for (key, range_end) in
+        [(everything.clone(), prefix.to_owned().into()), (prefix_end(prefix.as_bytes()), everything)]
+    {
         let request = RangeRequest { key, range_end, limit: 1, keys_only: true, ..Default::default() };
         let found = context.read(async |from| Ok(from.kv().range(request.clone()).await?.into_inner())).await?;
         if let Some(pair) = found.kvs.first() {
@@ -101,7 +97,7 @@ async fn refuse_other_keys(context: &Context, prefix: &str) -> Result<(), Failur
 
 async fn clean(context: &Context, prefix: &str) -> Result<(), Failure> {
     let prefix = format!("{prefix}registry/");
-    let request = DeleteRangeRequest { range_end: prefix_end(&prefix), key: prefix.into(), prev_kv: false };
+    let request = DeleteRangeRequest { range_end: prefix_end(prefix.as_bytes()), key: prefix.into(), prev_kv: false };
     let deleted = context.write(async |to| to.kv().delete_range(request.clone()).await.map(drop)).await;
     deleted.map_err(|failure| failure.within("--cleanup failed to delete the keys"))
 }
@@ -127,13 +123,15 @@ async fn measure(
     let filled = filled.map_err(|status| first.failure(&status).within("cannot write the objects"))?;
     report.add("fill", "time to write the objects", began.elapsed().as_secs_f64(), "s");
 
-    let (began, before) = (Instant::now(), process::look_at(&args.pids)?);
+    let began = Instant::now();
+    let before = process::look_at(&args.pids)?;
     let results = filled.run(Box::pin(asked_to_end())).await;
     let results = results.map_err(|status| first.failure(&status).within("cannot start the watches"))?;
     let elapsed = began.elapsed();
     add_results(report, &results, elapsed.min(planned));
     for usage in process::usage(&args.pids, &before) {
-        let (pid, cores) = (usage.pid, (usage.user_seconds + usage.system_seconds) / elapsed.as_secs_f64());
+        let pid = usage.pid;
+        let cores = (usage.user_seconds + usage.system_seconds) / elapsed.as_secs_f64();
         report.add(&format!("cpu_{pid}"), &format!("CPU of process {pid}"), cores, "cores");
         let memory = usage.resident_bytes_after as f64 / f64::from(1 << 20);
         report.add(&format!("memory_{pid}"), &format!("resident memory of process {pid}"), memory, "MiB");

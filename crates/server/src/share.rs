@@ -219,7 +219,8 @@ impl Share {
 
     /// Runs long work on the current thread, and charges a lane for it.
     pub fn run_long<T>(&self, lane: Lane, work: impl FnOnce() -> T) -> T {
-        let (began, used) = (Instant::now(), cpu_time());
+        let began = Instant::now();
+        let used = cpu_time();
         let result = run_yielding(move || began.elapsed(), work);
         self.spend_processor(lane, cpu_time().saturating_sub(used));
         result

@@ -122,7 +122,8 @@ thread_local! {
 /// Runs a read of a file, and adds the time that it has waited to [`busy_time`].
 #[cfg(unix)]
 pub(crate) fn count_read_wait<T>(read: impl FnOnce() -> T) -> T {
-    let (began, used) = (Instant::now(), cpu_time());
+    let began = Instant::now();
+    let used = cpu_time();
     let result = read();
     let waited = began.elapsed().saturating_sub(cpu_time().saturating_sub(used));
     READ_WAITS.set(READ_WAITS.get() + waited);

@@ -243,7 +243,7 @@ fn descends(directories: &Directories<'_>, branch: u32) -> Result<bool, BackupEr
     let repository = directories.of_branch(branch);
     let places = repository.heads().last_places()?;
     if places.is_empty() {
-        // Tokens show only some copies, so a restore also warns of a directory without heads.
+        // Tokens show only some copies, so a restore also warns of backups without a recorded history.
         let found = Found::in_directory(&repository, &repository.backups()?)?;
         if found.has_foreign(&directories.tokens()) {
             // After this, the member knows the token of every listed file that this cluster has written.

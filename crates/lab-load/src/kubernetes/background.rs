@@ -131,7 +131,8 @@ async fn compact(storage: Arc<Storage>, period: Duration, mut revision: i64) {
 /// Compacts up to `revision`, and replaces it with the present one.
 async fn compact_once(storage: &Storage, revision: &mut i64) -> Result<(), Status> {
     let found = read_compaction_key(storage).await?.kvs.first().map_or(0, |pair| pair.mod_revision);
-    let (key, value) = (storage.objects.compaction_key(), Bytes::from(revision.to_string()));
+    let key = storage.objects.compaction_key();
+    let value = Bytes::from(revision.to_string());
     let put = Request::RequestPut(PutRequest { key: key.clone(), value, ..Default::default() });
     let mut kv = storage.connection(0).kv();
     let present = storage.call(kv.txn(conditional(key, found, put))).await?.header.unwrap_or_default().revision;

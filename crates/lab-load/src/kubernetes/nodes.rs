@@ -42,7 +42,8 @@ impl Node {
         let mut success = Vec::new();
         for (resource, count) in counts {
             for object in (0..count).map(|number| Object { resource, node, number }) {
-                let (key, value) = (storage.objects.key(object), storage.objects.value(object));
+                let key = storage.objects.key(object);
+                let value = storage.objects.value(object);
                 let put = Request::RequestPut(PutRequest { key, value, ..Default::default() });
                 success.push(RequestOp { request: Some(put) });
             }
@@ -69,7 +70,8 @@ impl Node {
     }
 
     async fn send_heartbeats(self, storage: Arc<Storage>, mut schedule: Schedule) {
-        let (mut lease_revision, mut node_revision) = (self.created, self.created);
+        let mut lease_revision = self.created;
+        let mut node_revision = self.created;
         for round in self.number.. {
             let Some(due) = schedule.wait(&storage).await else { return };
             storage.write(self.object(Resource::Leases, 0), Write::Put, &mut lease_revision, due).await;

@@ -91,7 +91,9 @@ impl Objects {
     }
 
     pub fn key(&self, object: Object) -> Bytes {
-        let (root, directory, name) = (&self.root, object.resource.directory(), object.hash());
+        let root = &self.root;
+        let directory = object.resource.directory();
+        let name = object.hash();
         let namespace = object.node % self.namespaces();
         Bytes::from(match object.resource {
             Resource::Leases | Resource::Nodes => format!("{root}{directory}/{name:016x}"),

@@ -85,7 +85,8 @@ impl ColdReads {
     ) {
         let permits = std::iter::from_fn(|| Arc::clone(&self.threads).try_acquire_owned().ok());
         let start = |permit| {
-            let (read, charge) = (read.clone(), charge.clone());
+            let read = read.clone();
+            let charge = charge.clone();
             tokio::task::spawn_blocking(move || {
                 let _permit = permit;
                 run_charged(read, charge).1

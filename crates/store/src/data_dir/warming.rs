@@ -19,7 +19,9 @@ const MEMORY_DIVISOR: u64 = 2;
 pub(crate) fn warm_in_background(state: StateDir) {
     let Some(memory) = MemoryLimit::current() else { return };
     // The directory's lock must be free as soon as the member has stopped, even if this thread still waits for the disk.
-    let (disk, files, is_closed) = (state.disk(), state.files_by_use(), state.closing());
+    let disk = state.disk();
+    let files = state.files_by_use();
+    let is_closed = state.closing();
     let work = move || {
         kontiki_world::lower_thread_priority();
         let bytes = warm(&*disk, &files, memory.share(MEMORY_DIVISOR), &is_closed);

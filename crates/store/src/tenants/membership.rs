@@ -127,9 +127,9 @@ impl Host {
             if leader != Some(own.0) {
                 continue;
             }
-            // IDs are random, so a new voter gets its share of the leaderships.
             let priority = |id: NodeId| roster.configuration.attributes(id).priority;
             let promoted = promoted.filter(|to| priority(*to) >= priority(own));
+            // IDs are random, so a new voter gets its share of the leaderships.
             if let Some(to) = promoted.filter(|_| slot.id.is_multiple_of(group.voters.len() as u64)) {
                 self.orders.hand_over(GroupId(slot.id), to);
                 has_asked = true;
