@@ -1,7 +1,9 @@
 #!/usr/bin/env python3
 """Measures the CPU time that the audit log and `kontiki top` add to the puts of a secured cluster.
 
-Two clusters from `kontiki init` get the same load at the same time, so that the machine's noise affects both alike.
+Two new clusters from `kontiki init` take turns under the same load in each round. The machine's speed varies by more than
+the effect, so each cluster's CPU time is divided by that of its own followers. They do the same work in both clusters,
+because the leader receives, and so records, all requests.
 """
 
 import argparse
@@ -12,19 +14,23 @@ import time
 from contextlib import ExitStack
 from pathlib import Path
 
-ROUND_SECONDS = 5
+from cluster import cpu_seconds
+
+MEMBERS = 3
+TURNS = 3
+TURN_SECONDS = 2
 FIRST_PORT = 25100
 
 
 class Cluster:
     """Runs until `stack` is closed."""
 
-    def __init__(self, stack: ExitStack, members: int, is_observed: bool) -> None:
+    def __init__(self, stack: ExitStack, is_observed: bool) -> None:
         self.stack = stack
         self.is_observed = is_observed
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         first_port = FIRST_PORT + 100 * is_observed
-        addresses = [f"127.0.0.1:{first_port + 10 * number}" for number in range(members)]
+        addresses = [f"127.0.0.1:{first_port + 10 * number}" for number in range(MEMBERS)]
         init = ["kontiki", "init", "--in-place", *addresses, "--backup-to", str(directory)]
         subprocess.run(init, cwd=directory, check=True, capture_output=True)
         self.profile = f"--profile={directory}/kontiki-cluster/clients/admin"
@@ -51,41 +57,49 @@ class Cluster:
             time.sleep(0.2)
         subprocess.run(["kontiki", "bench", "put", self.profile, "--seconds=2"], check=True, stdout=subprocess.DEVNULL)
 
-    def ticks(self) -> int:
-        """The user and system time of all members."""
-        stats = (Path(f"/proc/{member.pid}/stat").read_text().split() for member in self.members)
-        return sum(int(fields[13]) + int(fields[14]) for fields in stats)
+    def cpu_times(self) -> list[float]:
+        return [cpu_seconds(member.pid) for member in self.members]
 
-    def start_load(self, rate: int) -> list[subprocess.Popen[bytes]]:
-        total = f"--total={rate * ROUND_SECONDS}"
-        load = [self.start("bench", "put", self.profile, f"--rate={rate}", total)]
-        if self.is_observed:
-            load.append(self.start("top", self.profile, f"--duration={ROUND_SECONDS}s"))
-        return load
+    def take_turn(self, rate: int) -> None:
+        total = rate * TURN_SECONDS
+        words = ["kontiki", "bench", "put", self.profile, "--target-leader", f"--rate={rate}", f"--total={total}"]
+        subprocess.run(words, check=True, stdout=subprocess.DEVNULL)
 
 
-def measure_round(clusters: list[Cluster], rate: int) -> float:
+def relative_cost(before: list[float], after: list[float]) -> float:
+    """The CPU time of all members, divided by that of the followers."""
+    *followers, leader = sorted(end - start for start, end in zip(before, after, strict=True))
+    return (leader + sum(followers)) / sum(followers)
+
+
+def measure_round(rate: int, order: list[bool]) -> float:
     """The additional CPU time of the observed cluster, in percent."""
-    before = [cluster.ticks() for cluster in clusters]
-    for process in [process for cluster in clusters for process in cluster.start_load(rate)]:
-        if process.wait() != 0:
-            raise SystemExit(f"{process.args!r} has failed")
-    used = {cluster.is_observed: cluster.ticks() - ticks for cluster, ticks in zip(clusters, before, strict=True)}
-    return 100 * (used[True] / used[False] - 1)
+    with ExitStack() as stack:
+        clusters = {is_observed: Cluster(stack, is_observed) for is_observed in order}
+        for cluster in clusters.values():
+            cluster.warm_up()
+        top = clusters[True].start("top", clusters[True].profile, "--duration=60s")
+        before = {is_observed: cluster.cpu_times() for is_observed, cluster in clusters.items()}
+        for _ in range(TURNS):
+            for cluster in clusters.values():
+                cluster.take_turn(rate)
+        time.sleep(1)  # the last checkpoint
+        if top.poll() is not None:
+            raise SystemExit("`kontiki top` has ended before the load")
+        costs = {key: relative_cost(before[key], cluster.cpu_times()) for key, cluster in clusters.items()}
+    return 100 * (costs[True] / costs[False] - 1)
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--members", type=int, default=3)
-    parser.add_argument("--rate", type=int, default=6000, help="puts per second for each cluster")
+    parser.add_argument("--rate", type=int, default=6000, help="puts per second")
     parser.add_argument("--rounds", type=int, default=10)
     options = parser.parse_args()
-    with ExitStack() as stack:
-        clusters = [Cluster(stack, options.members, is_observed) for is_observed in (False, True)]
-        for cluster in clusters:
-            cluster.warm_up()
-        # The clusters take turns in starting first.
-        added = [measure_round(clusters[:: (-1) ** number], options.rate) for number in range(options.rounds)]
+    added = []
+    for number in range(options.rounds):
+        is_observed_first = number % 2 == 1
+        added.append(measure_round(options.rate, [is_observed_first, not is_observed_first]))
+        print(f"round {number + 1}: {added[-1]:+.1f} %", flush=True)
     error = statistics.stdev(added) / len(added) ** 0.5
     print(f"{statistics.mean(added):.1f} % more CPU time, with a standard error of {error:.1f}")
 
