@@ -11,16 +11,20 @@ import os
 import shlex
 import shutil
 import signal
+import ssl
 import subprocess
 import sys
 import tempfile
 import time
 import urllib.request
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from http.client import HTTPResponse
 from pathlib import Path
 from typing import Any
 
 KEY_SIZE = 16
+INTERRUPTED = 130
 
 
 def kontiki() -> str:
@@ -62,7 +66,7 @@ class Load(subprocess.Popen[str]):
     def figures(self) -> dict[str, float]:
         """Waits for the end, and returns the figures. For `watch`, the latencies are those of the events."""
         output = self.communicate()[0]
-        if self.returncode:
+        if self.returncode and not (self.returncode == INTERRUPTED and output):
             raise SystemExit(f"{self.server}: `kontiki bench` failed with status {self.returncode}")
         result = json.loads(output)["result"]
         for error in result["error_texts"]:
@@ -78,14 +82,40 @@ class Load(subprocess.Popen[str]):
         return figures
 
 
+class Certificates:
+    """A CA, and one certificate that serves every member and client on loopback."""
+
+    def __init__(self, directory: str) -> None:
+        self.ca, self.certificate, self.key = (f"{directory}/{name}" for name in ("ca.crt", "all.crt", "all.key"))
+        ca_key = f"{directory}/ca.key"
+        request = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"]
+        authority = ["-subj", "/CN=ca", "-keyout", ca_key, "-out", self.ca, "-addext", "keyUsage=keyCertSign"]
+        leaf = ["-subj", "/CN=all", "-keyout", self.key, "-out", self.certificate, "-CA", self.ca, "-CAkey", ca_key,
+                "-addext", "subjectAltName=IP:127.0.0.1", "-addext", "basicConstraints=CA:FALSE",
+                "-addext", "extendedKeyUsage=serverAuth,clientAuth"]
+        for words in (authority, leaf):
+            subprocess.run([*request, *words], check=True, capture_output=True)
+        self.context = ssl.create_default_context(cafile=self.ca)
+        self.context.load_cert_chain(self.certificate, self.key)
+
+    def server_flags(self) -> list[str]:
+        flags = [f"cert-file={self.certificate}", f"key-file={self.key}", f"trusted-ca-file={self.ca}", "client-cert-auth"]
+        return [f"--{port}{flag}" for port in ("", "peer-") for flag in flags]
+
+    def client_flags(self) -> list[str]:
+        return [f"--cacert={self.ca}", f"--cert={self.certificate}", f"--key={self.key}"]
+
+
 class Cluster:
     def __init__(self, spec: str, port: int, value_size: int = 256, members: int = 3,
-                 network: "Network | None" = None) -> None:
+                 network: "Network | None" = None, tls: bool = False) -> None:
         self.value_size = value_size
         self.network = network
         self.name, command = spec.split("=", 1)
         self.command = shlex.split(command)
         self.dir = tempfile.mkdtemp(prefix=f"cluster-{self.name}-", dir=os.environ.get("BENCH_DIR"))
+        self.certificates = Certificates(self.dir) if tls else None
+        self.scheme = "https" if tls else "http"
         self.hosts = network.hosts if network else ["127.0.0.1"] * members
         self.ports = [(port + 10 * i, port + 10 * i + 1) for i in range(members)]
         self.procs: list[subprocess.Popen[bytes]] = []
@@ -104,23 +134,44 @@ class Cluster:
         return self.hosts[i], self.ports[i][0]
 
     def url(self, i: int, port: int = 0) -> str:
-        return f"http://{self.hosts[i]}:{self.ports[i][port]}"
+        return f"{self.scheme}://{self.hosts[i]}:{self.ports[i][port]}"
 
     def advertised(self, i: int) -> str:
         """Where the other members reach a member."""
         return self.url(i, 1)
 
-    def start(self, i: int) -> None:
+    def data_dir(self, i: int) -> str:
+        return f"{self.dir}/m{i}"
+
+    def start(self, i: int, *flags: str) -> None:
         client, peer = self.url(i), self.url(i, 1)
         everybody = ",".join(f"m{j}={self.advertised(j)}" for j in range(len(self.ports)))
         with open(f"{self.dir}/m{i}.log", "ab") as log:
             process = subprocess.Popen((self.network.enter(i) if self.network else []) + self.command + [
-                "--name", f"m{i}", "--data-dir", f"{self.dir}/m{i}", "--listen-client-urls", client,
+                "--name", f"m{i}", "--data-dir", self.data_dir(i), "--listen-client-urls", client,
                 "--advertise-client-urls", client, "--listen-peer-urls", peer,
                 "--initial-advertise-peer-urls", self.advertised(i),
                 "--initial-cluster", everybody, "--initial-cluster-token", self.name,
-                "--quota-backend-bytes", str(16 << 30)], stdout=log, stderr=log)
+                "--quota-backend-bytes", str(64 << 30), *flags,
+                *(self.certificates.server_flags() if self.certificates else [])], stdout=log, stderr=log)
         self.procs[i:i + 1] = [process]  # the first time, it is added at the end
+
+    def request(self, i: int, path: str, timeout: float, body: bytes | None = None) -> HTTPResponse:
+        context = self.certificates.context if self.certificates else None
+        return urllib.request.urlopen(self.url(i) + path, data=body, timeout=timeout, context=context)
+
+    def client_flags(self, members: Iterable[int] | None = None) -> list[str]:
+        """The flags with which a `kontiki` command reaches all members, or only some."""
+        endpoints = [self.url(i) for i in (range(len(self.procs)) if members is None else members)]
+        return ["--endpoints", ",".join(endpoints), *(self.certificates.client_flags() if self.certificates else [])]
+
+    def run(self, words: str, members: Iterable[int] | None = None) -> str:
+        """Runs a client command of `kontiki` to its end, and returns its output."""
+        command = [kontiki(), *shlex.split(words), *self.client_flags(members), "--command-timeout=1h"]
+        done = subprocess.run(command, check=False, capture_output=True, text=True)
+        if done.returncode:
+            raise SystemExit(f"{self.name}: `kontiki {words}` has failed: {done.stderr}")
+        return done.stdout
 
     def healthy(self, i: int, timeout: float = 120) -> float:
         """Waits until a member is healthy, and returns how many seconds that took."""
@@ -129,7 +180,7 @@ class Cluster:
             if self.procs[i].poll() is not None:
                 raise SystemExit(f"{self.name}: member {i} ended, see {self.dir}/m{i}.log")
             try:
-                with urllib.request.urlopen(f"{self.url(i)}/health", timeout=1) as answer:
+                with self.request(i, "/health", timeout=1) as answer:
                     if b"true" in answer.read():
                         return time.time() - begin
             except OSError:
@@ -141,9 +192,27 @@ class Cluster:
         self.procs[i].send_signal(signal.SIGKILL)
         self.procs[i].wait()
 
+    def shut_down(self, i: int) -> None:
+        self.procs[i].terminate()
+        self.procs[i].wait()
+
+    def caught_up(self, i: int) -> None:
+        """Waits until a member answers a linearizable read."""
+        self.healthy(i, timeout=3600)
+        self.run("ctl get none", [i])
+
+    def replace(self, i: int) -> None:
+        """Replaces a member with an empty one, and waits until that has caught up."""
+        member_id = int(self.status(i)["header"]["member_id"])
+        self.kill(i)
+        self.run(f"ctl member remove {member_id:x}", self.others(i))
+        shutil.rmtree(self.data_dir(i))
+        self.run(f"ctl member add m{i} --peer-urls {self.advertised(i)}", self.others(i))
+        self.start(i, "--initial-cluster-state=existing")
+        self.caught_up(i)
+
     def status(self, i: int, timeout: float = 2) -> dict[str, Any]:
-        request = urllib.request.Request(f"{self.url(i)}/v3/maintenance/status", data=b"{}", method="POST")
-        with urllib.request.urlopen(request, timeout=timeout) as answer:
+        with self.request(i, "/v3/maintenance/status", timeout, body=b"{}") as answer:
             return json.loads(answer.read())
 
     def leader(self, among: Iterable[int] | None = None) -> int:
@@ -162,7 +231,7 @@ class Cluster:
         return [j for j in range(len(self.procs)) if j != i]
 
     def metric(self, i: int, name: str) -> float:
-        with urllib.request.urlopen(f"{self.url(i)}/metrics", timeout=2) as answer:
+        with self.request(i, "/metrics", timeout=2) as answer:
             for line in answer.read().decode().splitlines():
                 if line.startswith(name + " "):
                     return float(line.split()[1])
@@ -170,10 +239,9 @@ class Cluster:
 
     def begin_load(self, words: str, members: Iterable[int] | None = None) -> Load:
         """Starts `kontiki bench` with these words, for all members or only for some."""
-        endpoints = [self.url(i) for i in (range(len(self.procs)) if members is None else members)]
         running = [str(process.pid) for process in self.procs if process.poll() is None]
         load = Load(self.name, shlex.split(words) + [
-            "--endpoints", ",".join(endpoints), "--pids", ",".join(running), "--key-size", str(KEY_SIZE),
+            *self.client_flags(members), "--pids", ",".join(running), "--key-size", str(KEY_SIZE),
             "--value-size", str(self.value_size), "--dial-timeout", "10s", "--command-timeout", "60s"])
         self.loads.append(load)
         return load
@@ -181,6 +249,22 @@ class Cluster:
     def load(self, words: str, members: Iterable[int] | None = None) -> dict[str, float]:
         """Runs `kontiki bench` with these words to its end, and returns the figures."""
         return self.begin_load(words, members).figures()
+
+    @contextmanager
+    def loaded(self, words: str, members: Iterable[int] | None = None) -> Iterator[dict[str, float]]:
+        """Runs `kontiki bench` from shortly before the block until its end. The figures are filled in then."""
+        figures: dict[str, float] = {}
+        load = self.begin_load(f"{words} --seconds 7200", members)
+        time.sleep(2)  # it connects and warms up
+        yield figures
+        load.send_signal(signal.SIGINT)
+        figures.update(load.figures())
+
+    def kubernetes(self, nodes: int, words: str) -> dict[str, float]:
+        """Runs `kontiki bench kubernetes`, and returns its figures by their names."""
+        pids = ",".join(str(process.pid) for process in self.procs)
+        report = json.loads(self.run(f"bench kubernetes --nodes {nodes} --pids {pids} --write-out json {words}"))
+        return {figure["name"]: figure["value"] for figure in report["figures"]}
 
     def fill(self, keys: int, members: Iterable[int] | None = None) -> None:
         """Writes so many keys in their order, each with a put of its own."""
@@ -193,7 +277,7 @@ class Cluster:
         return sum(cpu_seconds(process.pid) for process in self.procs)
 
     def disk_mib(self, i: int) -> int:
-        files = (os.path.join(d, f) for d, _, names in os.walk(f"{self.dir}/m{i}") for f in names)
+        files = (os.path.join(d, f) for d, _, names in os.walk(self.data_dir(i)) for f in names)
         return round(sum(os.stat(f).st_blocks * 512 for f in files) / 2**20)
 
     def resident_mib(self, i: int) -> int:

@@ -31,8 +31,8 @@ TIME_LIMIT_SECONDS = 1800
 
 
 @contextmanager
-def running(spec: str, port: int, value_size: int = 256) -> Iterator[Cluster]:
-    cluster = Cluster(spec, port, value_size)
+def running(spec: str, port: int, value_size: int = 256, members: int = 3) -> Iterator[Cluster]:
+    cluster = Cluster(spec, port, value_size, members)
     try:
         yield cluster
     finally:
@@ -76,8 +76,8 @@ class Follower:
         self.process.wait()
 
     def command(self, subcommand: str, *flags: str) -> list[str]:
-        source = ",".join(self.source.url(member) for member in MEMBERS)
-        standby = ",".join(self.standby.url(member) for member in MEMBERS)
+        source = ",".join(self.source.url(member) for member in range(len(self.source.procs)))
+        standby = ",".join(self.standby.url(member) for member in range(len(self.standby.procs)))
         return [kontiki(), "standby", subcommand, "--from", source, "--to", standby, *flags]
 
     def run(self, subcommand: str, *flags: str) -> None:

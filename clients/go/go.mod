@@ -3,6 +3,7 @@ module kontiki/clients
 go 1.27
 
 require (
+	github.com/hanwen/go-fuse/v2 v2.12.1
 	github.com/prometheus/client_model v0.6.3
 	github.com/prometheus/common v0.75.0
 	go.etcd.io/etcd/api/v3 v3.7.1
