@@ -32,6 +32,7 @@ use std::time::Duration;
 use kontiki_log::Log;
 use kontiki_raft::{Configuration, Decision, GroupId, Input, Node, NodeId};
 
+use crate::disk::pacing::Pacing;
 use crate::disk::room::Room;
 use crate::disk::scrubbing::Scrubbing;
 use crate::disk::stall::Stall;
@@ -130,6 +131,8 @@ impl<S: StateMachine> Engine<S> {
             now,
             outgoing: BTreeMap::new(),
             parts: Vec::new(),
+            reads: Vec::new(),
+            pacing: Pacing::default(),
             effects: Vec::new(),
             stall: Stall::default(),
             room: Room::default(),
@@ -337,6 +340,7 @@ impl<S: StateMachine> Engine<S> {
             && let Some(job) = self.shared.log.start_write()
         {
             self.shared.stall.begin(self.shared.now);
+            self.shared.pacing.note_write(self.shared.now, job.bytes());
             self.has_written = true;
             outbox.write(job);
         }
@@ -347,6 +351,9 @@ impl<S: StateMachine> Engine<S> {
         }
         for (group, job) in self.shared.parts.drain(..) {
             outbox.receive(group, job);
+        }
+        for (group, job) in self.shared.reads.drain(..) {
+            outbox.read(group, job);
         }
         for (group, job) in self.lifecycle.jobs.drain(..) {
             outbox.checkpoint(group, job);

@@ -86,6 +86,21 @@ impl LogAccess {
         unstaged.last().map_or_else(|| log.last(group), |entry| entry.index)
     }
 
+    /// See [`Log::is_only_on_disk`].
+    pub fn is_only_on_disk(&self, group: GroupId, index: Index) -> bool {
+        let (log, unstaged) = self.layers(group);
+        unstaged.first().is_none_or(|entry| index < entry.index) && log.is_only_on_disk(group, index)
+    }
+
+    /// See [`Log::background_share`].
+    pub fn background_share(&self) -> f64 {
+        match self {
+            LogAccess::Owned(log) => log.background_share(),
+            LogAccess::Shared { log, .. } => log.background_share(),
+            LogAccess::Lent => unreachable!("the owner waits while the log is lent"),
+        }
+    }
+
     /// See [`Log::entries`].
     pub fn entries(&self, group: GroupId, first: Index, last: Index, bytes_max: u64) -> Result<Vec<Entry>, LogError> {
         let (log, unstaged) = self.layers(group);

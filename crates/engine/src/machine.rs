@@ -484,8 +484,8 @@ pub trait SnapshotSource: Send {
         true
     }
 
-    /// True if the parts should be read ahead on the thread that writes checkpoints. Otherwise they are read within a turn, so
-    /// that all groups wait for the disk; but they never wait for a checkpoint.
+    /// True if the parts should be read ahead [on another thread](crate::Outbox::read). Otherwise they are read within a turn,
+    /// so that all groups wait for the disk.
     fn reads_in_background(&self) -> bool {
         false
     }

@@ -26,6 +26,12 @@ pub trait Outbox<S: StateMachine> {
     /// and checkpoints must run in order.
     fn receive(&mut self, group: GroupId, job: PartJob);
 
+    /// Reads parts of a snapshot that is being sent, on another thread, and returns the result in
+    /// [`crate::Event::PartWritten`]. A transfer stalls while its job waits, so it should not wait for a checkpoint.
+    fn read(&mut self, group: GroupId, job: PartJob) {
+        self.receive(group, job);
+    }
+
     /// Writes a checkpoint on another thread, and returns the result in [`crate::Event::CheckpointDone`].
     fn checkpoint(&mut self, group: GroupId, job: CheckpointJob<S::CheckpointDone>);
 

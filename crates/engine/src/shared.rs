@@ -8,6 +8,7 @@ use kontiki_log::Log;
 use kontiki_raft::{Configuration, Effect, GroupId, NodeId, Settings as RaftSettings};
 use kontiki_transport::Frame;
 
+use crate::disk::pacing::Pacing;
 use crate::disk::room::Room;
 use crate::disk::stall::Stall;
 use crate::forwarded::{Binders, Header};
@@ -27,6 +28,10 @@ pub(crate) struct TurnContext {
     pub outgoing: BTreeMap<NodeId, Vec<Frame>>,
     /// Parts of received snapshots to write.
     pub parts: Vec<(GroupId, PartJob)>,
+    /// Jobs that read parts of snapshots to send.
+    pub reads: Vec<(GroupId, PartJob)>,
+    /// How fast snapshots and old entries are sent.
+    pub pacing: Pacing,
     /// An empty buffer for the effects of the next step.
     pub effects: Vec<Effect>,
     /// Whether the log's disk hangs.
@@ -80,6 +85,8 @@ impl TurnContext {
             raft: Arc::clone(&self.raft),
             outgoing: BTreeMap::new(),
             parts: Vec::new(),
+            reads: Vec::new(),
+            pacing: self.pacing.clone(),
             effects: Vec::new(),
             stall: self.stall.clone(),
             room: self.room.clone(),
@@ -102,6 +109,17 @@ impl TurnContext {
     /// Number of snapshots that this process is sending, of all groups.
     pub fn transfers(&self) -> usize {
         Arc::strong_count(&self.transfers) - 1
+    }
+
+    /// The bytes per second at which snapshots may be sent now. Zero means no limit.
+    pub fn snapshot_rate(&self) -> u64 {
+        let usual = self.settings.snapshot_bytes_per_second;
+        self.pacing.rate(usual, self.log.background_share()).min(usual)
+    }
+
+    /// The same for entries from the disk. They get half of the rate, because their receiver logs, applies and saves them.
+    pub fn old_entries_rate(&self) -> u64 {
+        self.pacing.rate(self.settings.snapshot_bytes_per_second.div_ceil(2), self.log.background_share())
     }
 
     /// Finds out whether a process knows bound proposals, unless that is known or under way.

@@ -159,3 +159,25 @@ fn a_process_sends_a_limited_number_of_snapshots_at_a_time() {
     assert_eq!(most, 16);
     cluster.converge();
 }
+
+#[test]
+fn entries_from_the_disk_are_paced() {
+    let took = [0, 20_000].map(|snapshot_bytes_per_second| {
+        let mut settings = Settings { snapshot_bytes_per_second, ..Settings::default() };
+        settings.raft.append_bytes_max = 1_000;
+        let mut cluster = Cluster::new(1, 3, 1, settings);
+        cluster.run(Duration::from_secs(3));
+        let leader = cluster.leader(GROUP).unwrap();
+        let away = cluster.ids().into_iter().find(|id| *id != leader).unwrap();
+        cluster.crash(away);
+        for _ in 0..400 {
+            cluster.propose_filled(leader, GROUP, 400);
+            cluster.run(Duration::from_millis(100));
+        }
+        cluster.start(away);
+        let took = catch_up(&mut cluster, away);
+        assert_eq!(cluster.snapshots_sent, 0);
+        took
+    });
+    assert!(took[0] < Duration::from_secs(1) && took[1] > Duration::from_secs(2), "{took:?}");
+}

@@ -36,6 +36,7 @@ pub struct Compaction {
     /// The new files to which certainly no manifest refers.
     files: Vec<PathBuf>,
     written: u64,
+    yields: bool,
     _claim: Arc<Claim>,
 }
 
@@ -101,6 +102,7 @@ impl Tree {
             merged: None,
             files: Vec::new(),
             written: 0,
+            yields: false,
             _claim: claim,
         })
     }
@@ -147,6 +149,11 @@ impl Tree {
 }
 
 impl Compaction {
+    /// Lets the merge [pause while the log's writes are slow](kontiki_world::Disk::yield_to_log).
+    pub fn yield_to_log(&mut self) {
+        self.yields = true;
+    }
+
     /// Merges the tables, and makes the new ones durable. This takes long, and does not need the tree.
     ///
     /// # Errors
@@ -157,6 +164,7 @@ impl Compaction {
     pub fn run(&mut self) -> Result<(), Error> {
         assert!(self.merged.is_none(), "a compaction writes its tables once");
         let mut output = Output::new(&self.directory, self.table_bytes);
+        output.yields = self.yields;
         let merged = self.rewrites.iter().map(|rewrite| rewrite.merge(self.table_bytes, &mut output));
         let merged = match merged.collect() {
             Ok(merged) => merged,

@@ -210,6 +210,13 @@ pub trait EntrySizes {
     /// Finds out how many of the entries `first ..= last` fit into `bytes_max`; at least one always counts as fitting.
     /// Returns the last index that fits, and the size of the entries up to it.
     fn fit(&self, first: Index, last: Index, bytes_max: u64) -> (Index, u64);
+
+    /// False if a follower's entries from `first` on should wait, for example because reading them would slow the disk down.
+    /// Each further flush asks again. It is asked only about committed entries, and only while a quorum
+    /// keeps up without that follower.
+    fn may_send(&self, _first: Index) -> bool {
+        true
+    }
 }
 
 /// Everything that a replica needs to start.

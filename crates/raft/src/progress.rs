@@ -125,6 +125,11 @@ impl Progress {
         self.match_index == last && self.pace == Pace::Replicate && self.window.is_empty()
     }
 
+    /// When the follower last showed that it is alive and that its disk works.
+    pub(crate) fn kept_up_at(&self) -> u64 {
+        if self.window.is_empty() { self.last_contact } else { self.last_contact.min(self.waiting_since) }
+    }
+
     /// Whether the leader must not send entries now.
     pub(crate) fn is_paused(&self, settings: &Settings) -> bool {
         match self.pace {

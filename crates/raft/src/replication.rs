@@ -277,7 +277,21 @@ impl Node {
         self.check_progress();
     }
 
+    /// Whether some followers lack committed entries, and neither a commit nor a transfer is waiting for them.
+    fn can_spare_stragglers(&self) -> bool {
+        let Role::Leader(leader) = &self.role else { return false };
+        if leader.transfer.is_some() || leader.peers.iter().all(|peer| peer.next_index > self.commit_index) {
+            return false;
+        }
+        let kept_up_at = quorum::reached(self.membership.current(), |voter| {
+            let peer = leader.peer(voter).filter(|peer| peer.match_index >= self.commit_index);
+            if voter == self.id { leader.clock } else { peer.map_or(0, Progress::kept_up_at) }
+        });
+        2 * (leader.clock - kept_up_at) < u64::from(self.settings.election_timeout_ticks)
+    }
+
     fn send_appends(&mut self, sizes: &dyn EntrySizes, effects: &mut Vec<Effect>) {
+        let may_defer = self.can_spare_stragglers();
         let incarnation = self.incarnation();
         let Role::Leader(leader) = &mut self.role else { return };
         let sender = Sender {
@@ -288,13 +302,14 @@ impl Node {
             term: self.current_term,
             commit: self.commit_index,
             now: leader.clock,
+            may_defer,
             sizes,
         };
         let listening = self.listening;
         let mut in_need = Vec::new();
         for peer in &mut leader.peers {
             let waited = matches!(peer.pace, Pace::Snapshot { .. });
-            sender.send_entries(peer, effects);
+            leader.needs_flush |= sender.send_entries(peer, effects) == Stop::Deferred;
             // A follower that has just restarted does not know the commit index, and there may be no new entries that
             // would tell it.
             if self.settings.tell_commit_at_once || peer.commit_sent == Index(0) {
@@ -319,20 +334,36 @@ struct Sender<'a> {
     term: Term,
     commit: Index,
     now: u64,
+    /// Whether the driver may make followers wait for committed entries.
+    may_defer: bool,
     sizes: &'a dyn EntrySizes,
+}
+
+/// Why a follower gets no further entries in this flush.
+#[derive(PartialEq, Eq)]
+enum Stop {
+    /// Only a message or a proposal can change that.
+    Waits,
+    /// The driver has asked for a later attempt.
+    Deferred,
 }
 
 impl Sender<'_> {
     /// Sends entries until the follower's state or its window is a reason to wait.
-    fn send_entries(&self, peer: &mut Progress, effects: &mut Vec<Effect>) {
+    fn send_entries(&self, peer: &mut Progress, effects: &mut Vec<Effect>) -> Stop {
         while !peer.is_paused(self.settings) {
             // Bug L05: either the position before the next entry is known, or the follower needs a snapshot.
             let Some(prev) = self.log.position_at(peer.next_index.previous()) else {
-                return self.send_snapshot(peer, effects);
+                self.send_snapshot(peer, effects);
+                break;
             };
             let nothing_new = prev.index == self.log.last_index();
             if nothing_new && peer.pace == Pace::Replicate {
-                return;
+                break;
+            }
+            let is_catching_up = peer.pace == Pace::Replicate && peer.next_index <= self.commit;
+            if is_catching_up && self.may_defer && !self.sizes.may_send(peer.next_index) {
+                return Stop::Deferred;
             }
             let (last, bytes) = if nothing_new {
                 (prev.index, 0)
@@ -345,6 +376,7 @@ impl Sender<'_> {
             peer.on_sent(last, bytes, self.now);
             peer.commit_sent = self.commit.min(last);
         }
+        Stop::Waits
     }
 
     /// Sends the commit index to a follower if no entries have carried it.

@@ -380,3 +380,57 @@ fn voters_that_do_not_take_over_are_asked_in_turn_and_ever_more_rarely() {
     }
     assert_eq!(attempts, [(3, 2), (6, 3), (12, 2), (18, 3), (30, 2), (42, 3)]);
 }
+
+/// A driver whose disk is busy.
+struct Deferring;
+
+impl EntrySizes for Deferring {
+    fn fit(&self, first: Index, last: Index, bytes_max: u64) -> (Index, u64) {
+        OneByteEach.fit(first, last, bytes_max)
+    }
+
+    fn may_send(&self, _: Index) -> bool {
+        false
+    }
+}
+
+fn leader_of_five_entries() -> Node {
+    let mut node = leader(three());
+    turn(&mut node, Input::Propose { count: 1, bytes: 1 });
+    accept(&mut node, 2, 5);
+    node
+}
+
+/// Member 3 reports that it lacks the last committed entry, and there is a new one. Returns who gets that from two flushes.
+fn receivers_with_a_straggler(node: &mut Node, second: &dyn EntrySizes) -> [Vec<u64>; 2] {
+    let body = Body::AppendAccepted(AppendAccepted { matched: Index(4), session: Index(0) });
+    let message = Message { term: node.term(), incarnation: None, body };
+    node.step(Input::Receive { from: NodeId(3), message }, &mut Vec::new());
+    node.step(Input::Propose { count: 1, bytes: 1 }, &mut Vec::new());
+    let receiver = |effect| match effect {
+        Effect::Send { to, message: Message { body: Body::AppendEntries(append), .. } } => {
+            (append.entries.last == Index(6)).then_some(to.0)
+        }
+        _ => None,
+    };
+    [&Deferring, second].map(|sizes| {
+        let mut effects = Vec::new();
+        node.flush(sizes, &mut effects);
+        effects.into_iter().filter_map(receiver).collect()
+    })
+}
+
+#[test]
+fn only_committed_entries_are_deferred_and_a_later_flush_sends_them() {
+    assert_eq!(receivers_with_a_straggler(&mut leader_of_five_entries(), &Deferring), [vec![2], vec![]]);
+    assert_eq!(receivers_with_a_straggler(&mut leader_of_five_entries(), &OneByteEach), [vec![2], vec![3]]);
+}
+
+#[test]
+fn a_follower_that_the_quorum_needs_is_not_deferred() {
+    let mut node = leader_of_five_entries();
+    for _ in 0..TIMEOUT / 2 {
+        turn(&mut node, Input::Tick); // member 2 is silent
+    }
+    assert_eq!(receivers_with_a_straggler(&mut node, &Deferring), [vec![2, 3], vec![]]);
+}

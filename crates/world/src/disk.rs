@@ -3,8 +3,14 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::lock::DirectoryLock;
+
+/// Background work moves this many bytes in a second of pauses, when it may use half of the disk's time.
+const BYTES_PER_PAUSED_SECOND: f64 = (128 << 20) as f64;
+/// However slow the log is, a smaller sync would gain it nothing.
+const SYNC_BYTES_MIN: u64 = 128 << 10;
 
 /// True if an error means that there was no space for the data: the disk is full, a quota is used up, or the file would
 /// exceed the length that this process may write (`ulimit -f`). What was on the disk before is unchanged then, and
@@ -152,6 +158,27 @@ pub trait Disk: Send + Sync + std::fmt::Debug {
     /// # Errors
     /// `WouldBlock` while another process holds the lock; other errors of the operating system.
     fn lock(&self, dir: &Path) -> io::Result<DirectoryLock>;
+
+    /// The share of its usual pace that background I/O should keep now: above zero, and 1 unless the log's writes are slow.
+    fn background_share(&self) -> f64 {
+        1.0
+    }
+
+    /// Blocks the calling thread for a moment if the log's writes are slow. Background work calls this after it has moved
+    /// `bytes`, while it holds no lock that requests need.
+    fn yield_to_log(&self, bytes: u64) {
+        let share = self.background_share();
+        if share < 1.0 {
+            std::thread::sleep(Duration::from_secs_f64((1.0 / share - 1.0) * bytes as f64 / BYTES_PER_PAUSED_SECOND));
+        }
+    }
+
+    /// True if a background writer should sync now. A write of the log queues behind a whole sync, so the limit shrinks while
+    /// the log is slow. It shrinks faster than the share, because scattered pages cost a volume more than their bytes.
+    fn is_sync_due(&self, unsynced: u64, usual_max: u64) -> bool {
+        unsynced >= usual_max
+            || unsynced >= SYNC_BYTES_MIN && unsynced as f64 >= usual_max as f64 * self.background_share().powi(2)
+    }
 
     /// The path of a file in a directory.
     fn join(&self, dir: &Path, name: &str) -> PathBuf {

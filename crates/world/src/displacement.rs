@@ -153,6 +153,10 @@ impl Disk for FencedDisk {
         self.checked()?.names(path)
     }
 
+    fn background_share(&self) -> f64 {
+        self.disk.background_share()
+    }
+
     fn space(&self, dir: &Path) -> Option<crate::disk::DiskSpace> {
         self.disk.space(dir)
     }

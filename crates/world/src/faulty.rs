@@ -403,6 +403,10 @@ impl Disk for FaultyDisk {
         self.inner.names(path)
     }
 
+    fn background_share(&self) -> f64 {
+        self.inner.background_share()
+    }
+
     fn space(&self, dir: &Path) -> Option<DiskSpace> {
         let left = self.script.lock().bytes_left;
         left.map(|left| DiskSpace { available: left, capacity: left }).or_else(|| self.inner.space(dir))

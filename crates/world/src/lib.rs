@@ -54,6 +54,8 @@ compile_error!(
 pub mod agreed_time;
 mod clock;
 #[cfg(unix)]
+mod congestion;
+#[cfg(unix)]
 mod content;
 mod cores;
 #[doc(hidden)]
@@ -80,6 +82,8 @@ mod sim;
 pub use clock::{Clock, Sleep, before};
 #[cfg(unix)]
 pub use clock::{RealClock, busy_time, cpu_time};
+#[cfg(unix)]
+pub use congestion::note_log_write;
 #[cfg(unix)]
 pub use content::directory_content;
 pub use cores::{InvalidCores, configured_cores, cores};

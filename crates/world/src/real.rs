@@ -89,6 +89,10 @@ impl Disk for RealDisk {
         Some(DiskSpace { available: bytes(space.f_bavail), capacity: bytes(space.f_blocks) })
     }
 
+    fn background_share(&self) -> f64 {
+        crate::congestion::background_share()
+    }
+
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         fs::File::open(dir)?.sync_all()
     }

@@ -8,6 +8,7 @@ use kontiki_raft::{GroupId, Index, NodeId};
 
 use crate::error::EngineError;
 use crate::machine::StateMachine;
+use crate::settings::Settings;
 use crate::shared::TurnContext;
 use crate::transfer::{Outcome, Outgoing, PartAck};
 
@@ -92,10 +93,11 @@ impl Sending {
     pub fn send_parts(&mut self, shared: &mut TurnContext, group: GroupId, to: NodeId) -> Result<(), EngineError> {
         let transfers = shared.transfers();
         let Some(Transfer { outgoing, .. }) = self.transfers.get_mut(&to) else { return Ok(()) };
-        for frame in outgoing.parts(group, shared.now, &shared.settings, transfers)? {
+        let settings = Settings { snapshot_bytes_per_second: shared.snapshot_rate(), ..shared.settings };
+        for frame in outgoing.parts(group, shared.now, &settings, transfers)? {
             shared.send(to, frame);
         }
-        shared.parts.extend(outgoing.read_job(&shared.settings).map(|job| (group, job)));
+        shared.reads.extend(outgoing.read_job(&shared.settings).map(|job| (group, job)));
         Ok(())
     }
 

@@ -1,6 +1,6 @@
 //! Runs an engine with real threads: one for the engine, if no other thread runs it (see [`Inbox`]); one that writes
 //! the log; and one for everything that no client waits for: checkpoints, received snapshots, and the search for
-//! corruption. An engine with several [workers](crate::Workers) also gets a thread that sends frames, and may have
+//! corruption. A fourth reads the snapshots that are sent. An engine with several [workers](crate::Workers) also gets a thread that sends frames, and may have
 //! several for checkpoints.
 
 use std::sync::{Arc, mpsc};
@@ -9,7 +9,7 @@ use std::thread::JoinHandle;
 use kontiki_log::{ReserveJob, WriteJob};
 use kontiki_raft::{GroupId, NodeId};
 use kontiki_transport::{Frame, Transport};
-use kontiki_world::{Clock, lower_thread_priority};
+use kontiki_world::{Clock, lower_thread_priority, note_log_write};
 
 use crate::disk::scrub_progress::{Activity, ScrubMonitor};
 use crate::engine::Engine;
@@ -63,7 +63,7 @@ impl<S: StateMachine> Runtime<S> {
             inbox.scrub.get_or_init(|| monitor.clone());
         }
         let (writes, write_jobs) = mpsc::channel::<LogJob>();
-        let mut threads = Vec::with_capacity(3);
+        let mut threads = Vec::with_capacity(4);
         let (events, watch, times) = (inbox.clone(), clock.clone(), timings.clone());
         threads.push(spawn("log", move || write_log(write_jobs, &events, &*watch, &times))?);
         let mut background = Vec::new();
@@ -75,13 +75,16 @@ impl<S: StateMachine> Runtime<S> {
             threads.push(spawn("checkpoint", move || work_in_background(number, jobs, &inbox, &*clock, &timings))?);
             background.push(queue);
         }
+        let (reads, read_jobs) = mpsc::channel::<(GroupId, PartJob)>();
+        let events = inbox.clone();
+        threads.push(spawn("snapshot", move || read_snapshots(read_jobs, &events))?);
         let mut send: SendFrames = Box::new(send);
         if engine.workers().count() > 1 {
             let (offloaded, body) = offload(send);
             threads.push(spawn("send", body)?);
             send = offloaded;
         }
-        let outbox = Threads { send, writes, background, scrub: inbox.scrub.get().cloned() };
+        let outbox = Threads { send, writes, reads, background, scrub: inbox.scrub.get().cloned() };
         inbox.install(Driver::new(engine, Box::new(outbox), clock, timings, Box::new(failed)));
         let turning = inbox.clone();
         threads.push(spawn("engine", move || turning.run())?);
@@ -116,8 +119,11 @@ fn write_log<S: StateMachine>(jobs: mpsc::Receiver<LogJob>, inbox: &Inbox<S>, cl
             LogJob::Write(job) => {
                 let begin = clock.now();
                 let alone = job.entries() <= 1;
+                let bytes = job.bytes();
                 let done = Event::LogWritten(job.run());
-                timings.log_write.observe(clock.now().saturating_sub(begin));
+                let took = clock.now().saturating_sub(begin);
+                timings.log_write.observe(took);
+                note_log_write(bytes, took);
                 // If the write had a single entry, only its client is waiting, so this thread also runs the engine.
                 // After a larger write the next one is probably ready, and would have to wait.
                 if alone {
@@ -131,6 +137,14 @@ fn write_log<S: StateMachine>(jobs: mpsc::Receiver<LogJob>, inbox: &Inbox<S>, cl
             }
             LogJob::Commits(job) => job.run(),
         }
+    }
+}
+
+/// The thread that reads snapshots. It is not that of the checkpoints, which can take longer than a receiver waits.
+fn read_snapshots<S: StateMachine>(jobs: mpsc::Receiver<(GroupId, PartJob)>, inbox: &Inbox<S>) {
+    lower_thread_priority();
+    for (group, job) in jobs {
+        inbox.post(Event::PartWritten(group, job.run()));
     }
 }
 
@@ -191,6 +205,7 @@ enum Background<S: StateMachine> {
 struct Threads<S: StateMachine> {
     send: SendFrames,
     writes: mpsc::Sender<LogJob>,
+    reads: mpsc::Sender<(GroupId, PartJob)>,
     background: Vec<mpsc::Sender<Background<S>>>,
     scrub: Option<ScrubMonitor>,
 }
@@ -218,6 +233,10 @@ impl<S: StateMachine> Outbox<S> for Threads<S> {
 
     fn receive(&mut self, group: GroupId, job: PartJob) {
         let _ = self.background[self.thread_of(group)].send(Background::Part(group, job));
+    }
+
+    fn read(&mut self, group: GroupId, job: PartJob) {
+        let _ = self.reads.send((group, job));
     }
 
     fn checkpoint(&mut self, group: GroupId, job: CheckpointJob<S::CheckpointDone>) {

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use kontiki_raft::{GroupId, SnapshotMeta};
 use kontiki_transport::Frame;
 
+use crate::disk::pacing::Allowance;
 use crate::error::EngineError;
 use crate::machine::SnapshotSource;
 use crate::settings::Settings;
@@ -19,43 +20,6 @@ pub(super) const SEND_AGAIN: Duration = Duration::from_secs(1);
 
 /// A receiver that is still writing gets this many times more time than a silent one.
 const WRITING_TIMEOUT_FACTOR: u32 = 6;
-
-/// Limits how many bytes a transfer sends per second.
-#[derive(Debug, Default)]
-struct Allowance {
-    /// Bytes that may be sent now. Can be negative by up to one part.
-    bytes: i64,
-    /// When bytes were added last.
-    filled: Duration,
-}
-
-impl Allowance {
-    /// Adds bytes for the time that has passed. Never more than for a fiftieth of a second, so that the transfer is
-    /// even.
-    fn refill(&mut self, now: Duration, bytes_per_second: u64) {
-        let rate = i64::try_from(bytes_per_second).unwrap_or(i64::MAX);
-        if rate == 0 {
-            self.bytes = i64::MAX; // no limit
-            return;
-        }
-        let micros = i64::try_from(now.saturating_sub(self.filled).as_micros()).unwrap_or(i64::MAX);
-        let gained = rate.saturating_mul(micros.min(1_000_000)) / 1_000_000;
-        if gained > 0 {
-            self.bytes = self.bytes.saturating_add(gained).min((rate / 50).max(1));
-            self.filled = now;
-        }
-    }
-
-    fn spend(&mut self, bytes: usize) {
-        if self.bytes < i64::MAX {
-            self.bytes -= i64::try_from(bytes).unwrap_or(i64::MAX);
-        }
-    }
-
-    fn is_left(&self) -> bool {
-        self.bytes > 0
-    }
-}
 
 /// A snapshot that is being sent to one member.
 pub struct Outgoing {

@@ -22,7 +22,9 @@ pub(super) struct Reader {
 #[derive(Default)]
 struct Ahead {
     parts: VecDeque<Bytes>,
-    has_end: bool,
+    /// What has ended the reading. An error is reported only to a transfer that still wants the part, because the state may
+    /// have been replaced otherwise.
+    end: Option<Result<(), MachineError>>,
 }
 
 impl Reader {
@@ -37,7 +39,11 @@ impl Reader {
 
     /// True if the state machine itself has yet to produce the next part.
     pub fn awaits_machine(&self, settings: &Settings) -> bool {
-        self.ahead.is_none() && !self.source.lock().is_ready(settings.snapshot_chunk_bytes)
+        !self.has_job() && !self.source.lock().is_ready(settings.snapshot_chunk_bytes)
+    }
+
+    fn has_job(&self) -> bool {
+        Arc::strong_count(&self.source) > 1
     }
 
     /// The next part, or `None` after the last one.
@@ -47,13 +53,18 @@ impl Reader {
             return if source.is_ready(bytes) { source.next_rows(bytes).map(Poll::Ready) } else { Ok(Poll::Pending) };
         };
         let mut ahead = ahead.lock();
-        Ok(if ahead.parts.is_empty() && !ahead.has_end { Poll::Pending } else { Poll::Ready(ahead.parts.pop_front()) })
+        match (ahead.parts.pop_front(), &ahead.end) {
+            (Some(part), _) => Ok(Poll::Ready(Some(part))),
+            (None, None) => Ok(Poll::Pending),
+            (None, Some(Ok(()))) => Ok(Poll::Ready(None)),
+            (None, Some(Err(error))) => Err(MachineError { reason: error.reason.clone(), ..*error }),
+        }
     }
 
     /// The job that reads up to a window of parts, if half of them are missing and no job is under way.
     pub fn job(&self, settings: &Settings) -> Option<PartJob> {
-        let ahead = self.ahead.as_ref().filter(|_| Arc::strong_count(&self.source) == 1)?;
-        let present = Some(ahead.lock()).filter(|ahead| !ahead.has_end)?.parts.len() as u64;
+        let ahead = self.ahead.as_ref().filter(|_| !self.has_job() && !self.awaits_machine(settings))?;
+        let present = Some(ahead.lock()).filter(|ahead| ahead.end.is_none())?.parts.len() as u64;
         let (window, bytes) = (settings.snapshot_window, settings.snapshot_chunk_bytes);
         if present > window / 2 {
             return None;
@@ -61,8 +72,15 @@ impl Reader {
         let (source, ahead) = (Arc::clone(&self.source), Arc::clone(ahead));
         Some(PartJob::alone(move || {
             for _ in present..window {
-                let Some(part) = source.lock().next_rows(bytes)? else {
-                    ahead.lock().has_end = true;
+                let next = {
+                    let mut source = source.lock();
+                    if !source.is_ready(bytes) {
+                        break;
+                    }
+                    source.next_rows(bytes)
+                };
+                let Ok(Some(part)) = next else {
+                    ahead.lock().end = Some(next.map(drop));
                     break;
                 };
                 ahead.lock().parts.push_back(part);

@@ -50,6 +50,18 @@ impl Log {
         Ok(wanted.entries)
     }
 
+    /// True if reading this entry may need the disk.
+    #[must_use]
+    pub fn is_only_on_disk(&self, group: GroupId, index: Index) -> bool {
+        self.groups.get(&group).is_some_and(|log| index < log.cached_first())
+    }
+
+    /// See [`Disk::background_share`](kontiki_world::Disk::background_share).
+    #[must_use]
+    pub fn background_share(&self) -> f64 {
+        self.disk.background_share()
+    }
+
     /// The error for entries in a gap.
     fn known_loss(&self, group: GroupId, log: &GroupLog, gap: Gap) -> LogError {
         let extent = log.extents()[log.extents().partition_point(|extent| extent.last() < gap.first)];
@@ -100,6 +112,10 @@ impl Log {
         let mut buffer = vec![0; end.saturating_sub(start) as usize];
         let file = segment.files.log.as_ref().expect("what a lost file held is in a gap");
         let unreadable = read_lenient(file.as_ref(), &segment.path, &mut buffer, start);
+        // Whoever reads this much is catching up. The caller waits for each read, so the next ones should find their data cached.
+        if buffer.len() as u64 >= SPAN_BYTES / 2 && end < segment.used {
+            file.read_ahead(end, PREFETCH_BYTES.max(buffer.len() as u64).min(segment.used - end));
+        }
         let buffer = Bytes::from(buffer);
         for (extent, place) in places {
             let at = (u64::from(place.offset) - start) as usize;
@@ -332,3 +348,5 @@ impl Fitting {
 const WASTE_MAX: usize = 2;
 /// Batches within this distance are read together.
 const SPAN_BYTES: u64 = 256 << 10;
+/// So much is prefetched after a long read.
+const PREFETCH_BYTES: u64 = 2 << 20;

@@ -61,6 +61,10 @@ impl Storage {
     /// Writes the tables of a compaction without holding any lock. Pass the result to [`Storage::install`]. `None` if there
     /// is no space.
     pub fn merge(&self, mut compaction: Compaction) -> Result<Option<Compaction>, Fault> {
+        // A compaction that is behind throttles the writes, which is worse for them than a slow log.
+        if self.debt.load(Relaxed) < DEBT_CHECKPOINTS.0 * self.checkpoint_bytes / 2 && !self.is_full() {
+            compaction.yield_to_log();
+        }
         if self.attempt(|| compaction.run())?.is_none() {
             self.is_compaction_stuck.store(true, Relaxed);
             return Ok(None);

@@ -25,6 +25,9 @@ impl<S: Subject> Cluster<S> {
         let Some(process) = &mut member.process else { return Ok(()) };
         let events = process.inbox.drain();
         let turned = process.engine.turn(member.clock.now(), events, &mut output);
+        for (group, job) in output.reads.drain(..) {
+            process.inbox.post(kontiki_engine::Event::PartWritten(group, job.run()));
+        }
         mark_disk(process, &self.marks);
         process.free_at = self.now + TURN_TIME;
         process.more = matches!(turned, Ok(true));

@@ -11,11 +11,13 @@ pub(super) struct TurnOutput<M: StateMachine> {
     pub frames: Vec<(NodeId, Vec<Frame>)>,
     pub log_jobs: Vec<LogJob>,
     pub background: Vec<Background<M>>,
+    /// Reads of snapshots wait for no other job, so they run right after the turn.
+    pub reads: Vec<(GroupId, PartJob)>,
 }
 
 impl<M: StateMachine> Default for TurnOutput<M> {
     fn default() -> TurnOutput<M> {
-        TurnOutput { frames: Vec::new(), log_jobs: Vec::new(), background: Vec::new() }
+        TurnOutput { frames: Vec::new(), log_jobs: Vec::new(), background: Vec::new(), reads: Vec::new() }
     }
 }
 
@@ -34,6 +36,10 @@ impl<M: StateMachine> Outbox<M> for TurnOutput<M> {
 
     fn receive(&mut self, group: GroupId, job: PartJob) {
         self.background.push(Background::Part(group, job));
+    }
+
+    fn read(&mut self, group: GroupId, job: PartJob) {
+        self.reads.push((group, job));
     }
 
     fn checkpoint(&mut self, group: GroupId, job: CheckpointJob<M::CheckpointDone>) {
