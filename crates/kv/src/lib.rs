@@ -106,6 +106,7 @@ pub use transfer::{LoadError, Loader, Written};
 pub use whole::hash::HashKv;
 pub use whole::inspect::{Inspection, StateReport, check as check_state};
 pub use whole::refound::{Founded, Refounding, refound, rewind};
+pub use whole::rewrite::Rewrite;
 pub use whole::scrub::{Scrub, Scrubbed};
 pub use whole::shrink::{Shrink, Shrunk};
 pub use whole::snapshot::{SnapshotSink, SnapshotSource};

@@ -45,4 +45,10 @@ pub(crate) mod bug {
     ///
     /// Caught by `values_in_the_log_are_not_copied`.
     pub const KEPT_SEGMENTS_NOT_SYNCED: u8 = 65;
+
+    /// Defragmentation does not copy a key's head again after a checkpoint has changed it, so the new file shows an old
+    /// version of the key.
+    ///
+    /// Caught by `a_copy_follows_the_checkpoints_between_its_steps`.
+    pub const REWRITE_MISSES_CHANGED_HEADS: u8 = 179;
 }

@@ -13,7 +13,8 @@ use kontiki_engine::{
 };
 use kontiki_history::{History, Place};
 use kontiki_kv::{
-    CheckpointDone, Command, Kv, KvError, LogPart, OperationError, Options as KvOptions, Proposer, Retired, Scrub,
+    CheckpointDone, Command, Kv, KvError, LogPart, OperationError, Options as KvOptions, Proposer, Retired, Rewrite,
+    Scrub,
 };
 use kontiki_log::BatchPlace;
 use kontiki_raft::planted::planted;
@@ -25,7 +26,7 @@ use kontiki_world::{Clock, Entropy};
 
 use self::receiving::Receiving;
 use self::rests::Rests;
-use self::shrinking::StateGeneration;
+use self::shrinking::{Shrinking, StateGeneration};
 use self::snapshot_requests::SnapshotRequests;
 use crate::calls::{Call, Report};
 use crate::data_dir::StateDir;
@@ -101,6 +102,9 @@ pub struct StoreMachine {
     /// Checks the state file in small steps. It is replaced together with the state.
     scrub: Arc<Mutex<Scrub>>,
     generation: StateGeneration,
+    /// The smaller copy of the state file, between two of its steps.
+    rewrite: Option<Box<Rewrite>>,
+    has_begun_shrinking: bool,
     /// The revision that clients had seen when the state was lost. They keep the old state until the new one has
     /// reached it.
     shown: Option<i64>,
@@ -123,8 +127,8 @@ pub struct StoreMachine {
 pub struct Done {
     pub meta: SnapshotMeta,
     pub kv: CheckpointDone,
-    /// True if it was written to a new file.
-    pub rewritten: bool,
+    /// None unless the file is being rewritten.
+    pub shrinking: Option<Shrinking>,
 }
 
 pub(crate) fn meta_of(kv: &Kv) -> Result<SnapshotMeta, MachineError> {
@@ -198,6 +202,8 @@ impl StoreMachine {
             lost,
             scrub,
             generation: StateGeneration::default(),
+            rewrite: None,
+            has_begun_shrinking: false,
             shown: None,
             published,
             founders: None,
@@ -296,7 +302,7 @@ impl StateMachine for StoreMachine {
         // After a large deletion, members cannot compare their states until a checkpoint has computed the digest.
         self.kv.known_digest().is_none()
             || self.snapshot_requests.wants_checkpoint()
-            || self.link.shrink_wanted.load(Relaxed)
+            || self.is_shrinking()
             || self.wants_sweep()
     }
 
@@ -308,29 +314,28 @@ impl StateMachine for StoreMachine {
     ) -> Option<CheckpointJob<Done>> {
         let opaque = self.checkpoint_metadata(configuration);
         let meta = SnapshotMeta { position: at, configuration: Arc::clone(configuration) };
-        if self.link.shrink_wanted.swap(false, Relaxed) {
-            let salt = self.options.entropy.draw();
-            return shrinking::begin(&mut self.kv, &self.options.state, &self.generation, meta, opaque, salt);
-        }
-
+        let shrinks = self.is_shrinking();
         let rests_max = self.link.rests_per_mib.get().map(|time| *time * (self.kv.memory_bytes() >> 20) as u32);
-        let sweeps = self.wants_sweep();
+        let sweeps = shrinks || self.wants_sweep();
         self.sweep_due = false;
         let mut checkpoint = if sweeps { self.kv.begin_sweep(opaque) } else { self.kv.begin_checkpoint(opaque) }?;
         checkpoint.find_in_log(|index| {
             let BatchPlace { segment, segment_bytes, offset, bytes, last } = log(Index(index))?;
             Some(LogPart { segment, segment_bytes, offset, bytes, last: last.0 })
         });
+        let step = shrinks.then(|| self.begin_shrinking_step());
         let (clock, state, link) = (self.options.clock.clone(), self.options.state.clone(), self.link.clone());
         Some(Box::new(move || {
             let mut rests = Rests::new(clock, state).at_most(rests_max);
-            let mut rest = || {
+            let rest = |rests: &mut Rests| {
                 if !link.is_checkpoint_awaited() {
                     rests.take()
                 }
             };
-            let kv = checkpoint.run_with_rests(&mut rest).map_err(kv_failure)?;
-            Ok(Done { meta, kv, rewritten: false })
+            let mut kv = checkpoint.run_with_rests(&mut || rest(&mut rests)).map_err(kv_failure)?;
+            let mut rests = rests.at_most(Some(rests_max.unwrap_or(Duration::MAX).min(shrinking::RESTS_MAX)));
+            let shrinking = step.map(|step| step.run(&mut kv, &mut || rest(&mut rests))).transpose()?;
+            Ok(Done { meta, kv, shrinking })
         }))
     }
 
@@ -352,9 +357,8 @@ impl StateMachine for StoreMachine {
         }
         self.lost = false;
         self.link.stateless.store(false, Relaxed);
-        if done.rewritten {
-            self.scrub = Arc::new(Mutex::new(self.kv.scrub()));
-            tracing::info!(file_bytes = self.kv.reader().file_bytes(), "rewrote the state file");
+        if let Some(shrinking) = done.shrinking {
+            self.finish_shrinking_step(shrinking);
         }
         self.serve_snapshot_requests();
         Ok(())
@@ -375,6 +379,7 @@ impl StateMachine for StoreMachine {
             "the state file is corrupt; rebuilding it from the log or from another member"
         );
         self.receiving = Receiving::default();
+        self.rewrite = None; // the repair may need its space
         let shown = self.shown.unwrap_or_else(|| self.kv.revision());
         self.generation.replace(|| self.options.state.set_aside()).map_err(failure)?;
         let file = self.options.state.open_current().map_err(failure)?;
@@ -462,6 +467,7 @@ impl StateMachine for StoreMachine {
     }
 
     fn install(&mut self, meta: &SnapshotMeta) -> Result<(), MachineError> {
+        let retired = self.kv.retire();
         let file = self.generation.replace(|| self.options.state.install_incoming()).map_err(failure)?;
         self.kv = Kv::open_beside(self.options.state.kept(), file, self.options.kv).map_err(kv_failure)?;
         self.lost = false;
@@ -484,6 +490,7 @@ impl StateMachine for StoreMachine {
             self.link.hub.jump(self.kv.revision());
             self.published = self.kv.revision();
         }
+        (self.options.discard)(retired);
         Counters::add(&self.link.counters.snapshots_installed, 1);
         Ok(())
     }
@@ -665,6 +672,10 @@ struct Rows(kontiki_kv::SnapshotSource);
 impl SnapshotSource for Rows {
     fn next_rows(&mut self, bytes_max: usize) -> Result<Option<Bytes>, MachineError> {
         self.0.next_rows(bytes_max).map_err(kv_failure)
+    }
+
+    fn reads_in_background(&self) -> bool {
+        true
     }
 }
 

@@ -1,20 +1,19 @@
 //! The lowest layer: a redb file that only checkpoints change, and a view of it pinned at one of them.
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use kontiki_checksummed_file::{FORMAT, Handle, Sealed};
 use kontiki_sync::{Mutex, MutexGuard};
-use redb::{
-    Database, ReadOnlyDatabase, ReadTransaction, ReadableDatabase, ReadableTable, StorageBackend, WriteTransaction,
-};
+use redb::{Database, ReadOnlyDatabase, ReadTransaction, ReadableDatabase, ReadableTable, StorageBackend};
 
 use crate::error::{KvError, opening, storage};
 use crate::file::pending::{self, Merged, ReadRange, ReadTable};
 use crate::file::positions::LogPositions;
 use crate::file::recent::RecentValues;
 use crate::file::sealed;
+use crate::file::transaction::{Changed, Transaction};
 use crate::file::value_log::{Held, KeptSegments};
 use crate::file::walk;
 use crate::rows::segment::SegmentUsage;
@@ -94,6 +93,8 @@ pub(crate) struct File {
     cache_bytes: usize,
     /// The last checkpoint has moved pending heads to `keys` up to this prefix.
     settled: Mutex<Vec<u8>>,
+    /// Where transactions note their changes, for as long as somebody wants them.
+    changed: Mutex<Weak<Mutex<Changed>>>,
 }
 
 impl fmt::Debug for File {
@@ -112,7 +113,8 @@ impl File {
             .create_with_backend(Handle(Arc::clone(&sealed)))
             .map_err(opening)?;
         let (kept, recent, settled) = (KeptSegments::none(), RecentValues::default(), Mutex::default());
-        Ok(File { database, sealed, kept, recent, positions: LogPositions::default(), cache_bytes, settled })
+        let (positions, changed) = (LogPositions::default(), Mutex::default());
+        Ok(File { database, sealed, kept, recent, positions, cache_bytes, settled, changed })
     }
 
     /// Adds the log segments that may hold large values.
@@ -155,10 +157,24 @@ impl File {
     }
 
     /// Begins a write transaction. After a crash, either all of it is in the file or nothing.
-    pub(crate) fn begin(&self) -> Result<WriteTransaction, KvError> {
-        let mut transaction = self.database.begin_write().map_err(storage("starting a write transaction on"))?;
-        transaction.set_quick_repair(true);
-        Ok(transaction)
+    pub(crate) fn begin(&self) -> Result<Transaction, KvError> {
+        let transaction = self.database.begin_write().map_err(storage("starting a write transaction on"))?;
+        Ok(Transaction::new(transaction, self.changed.lock().upgrade()))
+    }
+
+    /// Makes later transactions note what they change, until the result is dropped.
+    ///
+    /// # Panics
+    /// If they do so already.
+    pub(crate) fn note_changes(&self) -> Arc<Mutex<Changed>> {
+        let changed = Arc::default();
+        let before = std::mem::replace(&mut *self.changed.lock(), Arc::downgrade(&changed));
+        assert_eq!(before.strong_count(), 0, "a file has one copy at a time");
+        changed
+    }
+
+    pub(crate) fn cache_bytes(&self) -> usize {
+        self.cache_bytes
     }
 
     /// Creates the tables if the file is new.
@@ -167,7 +183,7 @@ impl File {
             let transaction = self.begin()?;
             create_tables(&transaction)?;
             write_mark(&transaction, &Mark::fresh(), &[])?;
-            transaction.commit().map_err(storage("committing to"))?;
+            transaction.commit("committing to")?;
         }
         Ok(())
     }
@@ -185,32 +201,32 @@ impl File {
 }
 
 /// Creates all tables, because readers expect them.
-pub(crate) fn create_tables(transaction: &WriteTransaction) -> Result<(), KvError> {
+pub(crate) fn create_tables(transaction: &Transaction) -> Result<(), KvError> {
     for table in Table::ALL {
-        transaction.open_table(table.definition()).map_err(storage("creating tables in"))?;
+        transaction.table(table)?;
     }
     write_format(transaction, false)
 }
 
 /// Records the mark of the checkpoint that the transaction writes.
-pub(crate) fn write_mark(transaction: &WriteTransaction, mark: &Mark, opaque: &[u8]) -> Result<(), KvError> {
-    let mut meta = open_table(transaction, Table::Meta)?;
+pub(crate) fn write_mark(transaction: &Transaction, mark: &Mark, opaque: &[u8]) -> Result<(), KvError> {
+    let mut meta = transaction.table(Table::Meta)?;
     meta.insert(MARK_ROW, &mark.encode()[..]).map_err(storage("writing to"))?;
     meta.insert(OPAQUE_ROW, opaque).map_err(storage("writing to"))?;
     Ok(())
 }
 
 /// Records whether there are pending heads. Version 0.1.0 does not know them, so they change the format.
-pub(crate) fn write_format(transaction: &WriteTransaction, has_pending: bool) -> Result<(), KvError> {
+pub(crate) fn write_format(transaction: &Transaction, has_pending: bool) -> Result<(), KvError> {
     let format = if has_pending { FORMAT_PENDING } else { FORMAT };
-    let mut meta = open_table(transaction, Table::Meta)?;
+    let mut meta = transaction.table(Table::Meta)?;
     meta.insert(FORMAT_ROW, &format.to_be_bytes()[..]).map_err(storage("writing to"))?;
     Ok(())
 }
 
 /// Records that a snapshot is being received, or no longer.
-pub(crate) fn write_receiving(transaction: &WriteTransaction, receiving: bool) -> Result<(), KvError> {
-    let mut meta = open_table(transaction, Table::Meta)?;
+pub(crate) fn write_receiving(transaction: &Transaction, receiving: bool) -> Result<(), KvError> {
+    let mut meta = transaction.table(Table::Meta)?;
     if receiving {
         meta.insert(RECEIVING_ROW, &[][..]).map_err(storage("writing to"))?;
     } else {
@@ -220,40 +236,12 @@ pub(crate) fn write_receiving(transaction: &WriteTransaction, receiving: bool) -
 }
 
 /// True if the file has a state of this format after the transaction.
-pub(crate) fn holds_state(transaction: &WriteTransaction) -> Result<bool, KvError> {
-    let meta = transaction.open_table(Table::Meta.definition()).map_err(storage("reading"))?;
+pub(crate) fn holds_state(transaction: &Transaction) -> Result<bool, KvError> {
+    let meta = transaction.table(Table::Meta)?;
     let mark = meta.get(MARK_ROW).map_err(storage("reading"))?;
     let format = meta.get(FORMAT_ROW).map_err(storage("reading"))?;
     let ours = format.is_some_and(|row| row.value() == &FORMAT.to_be_bytes()[..]); // a snapshot has no pending heads
     Ok(ours && mark.is_some_and(|row| Mark::decode(row.value()).is_some()))
-}
-
-/// Opens a table for writing.
-pub(crate) fn open_table(transaction: &WriteTransaction, table: Table) -> Result<RowTable<'_>, KvError> {
-    transaction.open_table(table.definition()).map_err(storage("writing to"))
-}
-
-/// A table that is being changed.
-pub(crate) type RowTable<'t> = redb::Table<'t, &'static [u8], &'static [u8]>;
-
-/// A position in such a table.
-pub(crate) type RowCursor<'t> = redb::CursorMut<'t, &'static [u8], &'static [u8]>;
-
-/// Removes the rows of a range for which `goes` returns true. Returns how many bytes they had.
-pub(crate) fn remove_range(
-    table: &mut RowTable<'_>,
-    from: &[u8],
-    to: &[u8],
-    mut goes: impl FnMut(&[u8], &[u8]) -> bool,
-) -> Result<u64, KvError> {
-    let mut bytes = 0;
-    let stays = |key: &[u8], row: &[u8]| {
-        let goes = goes(key, row);
-        bytes += if goes { (key.len() + row.len()) as u64 } else { 0 };
-        !goes
-    };
-    table.retain_in::<&[u8], _>(from..to, stays).map_err(storage("compacting"))?;
-    Ok(bytes)
 }
 
 /// A key or a row of a table at a checkpoint.
@@ -395,6 +383,18 @@ impl Base {
             return Ok(Some(head));
         }
         self.tables[table as usize].get(key).map_err(explain)
+    }
+
+    /// The greatest key of a table, if it has any.
+    pub(crate) fn last_key(&self, table: Table) -> Result<Option<Vec<u8>>, KvError> {
+        let mut last = None;
+        for rows in
+            std::iter::once(&self.tables[table as usize]).chain(self.pending.as_ref().filter(|_| table == Table::Keys))
+        {
+            let row = rows.last().map_err(|source| self.file.explain(storage("reading")(source)))?;
+            last = last.max(row.map(|(key, _)| key.value().to_vec()));
+        }
+        Ok(last)
     }
 
     /// A copy of a row.

@@ -7,14 +7,14 @@ mod memory;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use redb::WriteTransaction;
 
-use crate::error::{KvError, storage};
+use crate::error::KvError;
 use crate::file::base::{Base, File, Mark, write_format, write_mark};
 use crate::file::compact::{self, SWEEP_MIN};
 use crate::file::in_log::{InLog, Parts};
 use crate::file::pace::Pace;
 use crate::file::segments::SegmentChanges;
+use crate::file::transaction::Transaction;
 use crate::file::value_log::LogPart;
 use crate::memory::memtable::SharedMemtable;
 #[cfg(feature = "planted")]
@@ -125,7 +125,7 @@ impl Checkpoint {
             write_format(&transaction, has_pending)?;
         }
         write_mark(&transaction, &mark, &self.opaque)?;
-        transaction.commit().map_err(storage("committing a checkpoint to"))?;
+        transaction.commit("committing a checkpoint to")?;
         let base = Base::pin(Arc::clone(file))?;
         let before = self.base.segments().iter().chain(in_log.segments());
         before.filter(|segment| !base.segments().contains(segment)).for_each(|segment| file.kept().retire(*segment));
@@ -135,7 +135,7 @@ impl Checkpoint {
 
 /// Removes a part of the history that was compacted. A checkpoint that has written many rows removes more.
 fn remove_history(
-    transaction: &WriteTransaction,
+    transaction: &Transaction,
     mark: &mut Mark,
     before: &Mark,
     rows_written: usize,
@@ -153,6 +153,12 @@ fn remove_history(
 }
 
 impl CheckpointDone {
+    /// True if a read has found the file corrupt. A read that the disk has failed does not count.
+    #[must_use]
+    pub fn is_damaged(&self) -> bool {
+        self.base.file().sealed().damage().is_some_and(|damage| damage.is_damage())
+    }
+
     /// The last log entry in the checkpoint: index and term. The log is not needed up to there.
     #[must_use]
     pub fn applied(&self) -> (u64, u64) {

@@ -5,12 +5,12 @@
 //! below that revision. So this goes through the versions up to there in the order of history, and removes the one
 //! before each.
 
-use redb::{ReadableTable, WriteTransaction};
+use redb::ReadableTable;
 
 use crate::error::{KvError, storage};
-use crate::file::base::{RowTable, remove_range};
 use crate::file::heads::HeadTables;
 use crate::file::segments::SegmentChanges;
+use crate::file::transaction::{RowTable, Transaction};
 use crate::file::values;
 use crate::planted::{bug, planted};
 use crate::rows::change::Change;
@@ -44,19 +44,18 @@ pub(crate) struct Swept {
 /// All changes of one revision are handled at once, even if there are many: the checkpoint that wrote them also did so
 /// at once.
 pub(crate) fn sweep(
-    transaction: &WriteTransaction,
+    transaction: &Transaction,
     from: i64,
     compacted: i64,
     limit: usize,
     segments: &mut SegmentChanges,
     has_pending: bool,
 ) -> Result<Swept, KvError> {
-    let open = |table: Table| transaction.open_table(table.definition()).map_err(storage("compacting"));
-    let (mut revisions, mut value_rows) = (open(Table::Revisions)?, open(Table::Values)?);
+    let (mut revisions, mut value_rows) = (transaction.table(Table::Revisions)?, transaction.table(Table::Values)?);
     let mut heads = HeadTables::open(transaction, has_pending, false)?;
     let (mut bytes, mut done, mut next) = (0, 0, (from, 0));
     loop {
-        let page = Page::read(&revisions, next, compacted)?;
+        let page = Page::read(&*revisions, next, compacted)?;
         for (prefix, deletion) in &page.deleted {
             bytes += heads.remove_deleted(prefix, *deletion)?;
         }
@@ -129,7 +128,7 @@ fn remove_versions(
     for near in gone.chunk_by(|place, next| next.0 - place.0 <= NEAR) {
         let (from, to) = (near[0], near[near.len() - 1]);
         let (from, to) = (key::revision(from.0, from.1), key::revision(to.0, to.1 + 1));
-        bytes += remove_range(revisions, &from, &to, |row_key, row| {
+        bytes += revisions.remove_range(&from, &to, |row_key, row| {
             let content = key::split_revision(row_key).and_then(|place| {
                 let goes = near.binary_search(&place).is_ok();
                 Ok(if goes { Some(record::content(Change::decode(place, row)?.version)?) } else { None })

@@ -1,10 +1,10 @@
 //! The heads of keys in the state file: in the table `keys`, and in a large store also in the table of pending heads.
 
-use redb::{AccessGuard, ReadableTable, ReadableTableMetadata, WriteTransaction};
+use redb::{AccessGuard, ReadableTable, ReadableTableMetadata};
 
 use crate::error::{KvError, storage};
-use crate::file::base::{RowTable, open_table};
 use crate::file::pending;
+use crate::file::transaction::{RowTable, Transaction};
 use crate::rows::place::{ChainTip, ChangePosition};
 use crate::rows::record;
 use crate::table::Table;
@@ -20,12 +20,12 @@ pub(crate) struct HeadTables<'t> {
 
 impl<'t> HeadTables<'t> {
     pub(crate) fn open(
-        transaction: &'t WriteTransaction,
+        transaction: &'t Transaction,
         has_pending: bool,
         gathers: bool,
     ) -> Result<HeadTables<'t>, KvError> {
         let pending = has_pending.then(|| pending::open_mut(transaction)).transpose()?;
-        Ok(HeadTables { keys: open_table(transaction, Table::Keys)?, pending, gathers })
+        Ok(HeadTables { keys: transaction.table(Table::Keys)?, pending, gathers })
     }
 
     /// The number of heads in the table to which [`HeadTables::insert`] writes.

@@ -16,6 +16,7 @@ pub(crate) mod positions;
 pub(crate) mod recent;
 pub(crate) mod sealed;
 pub(crate) mod segments;
+pub(crate) mod transaction;
 pub(crate) mod value_log;
 pub(crate) mod values;
 pub(crate) mod walk;

@@ -9,12 +9,13 @@ use std::iter::Peekable;
 
 use redb::{
     AccessGuard, Range, ReadOnlyTable, ReadTransaction, ReadableTable, ReadableTableMetadata, TableDefinition,
-    TableError, WriteTransaction,
+    TableError,
 };
 
 use crate::error::{KvError, storage};
-use crate::file::base::{File, RowTable, open_table};
+use crate::file::base::File;
 use crate::file::pace::Pace;
+use crate::file::transaction::{RowTable, Transaction};
 use crate::table::Table;
 
 /// A table as it is read.
@@ -68,8 +69,8 @@ pub(crate) fn open(transaction: &ReadTransaction) -> Result<Option<ReadTable>, K
 }
 
 /// Opens the small table for writing, and creates it if necessary.
-pub(crate) fn open_mut(transaction: &WriteTransaction) -> Result<RowTable<'_>, KvError> {
-    transaction.open_table(PENDING).map_err(storage("writing to"))
+pub(crate) fn open_mut(transaction: &Transaction) -> Result<RowTable<'_>, KvError> {
+    transaction.table_as(PENDING, Table::Keys)
 }
 
 /// The end of a checkpoint's work on heads: those that have waited longest go to `keys`, until no more than `limit` are
@@ -80,7 +81,7 @@ pub(crate) struct Settling {
 }
 
 impl Settling {
-    pub(crate) fn begin(transaction: &WriteTransaction, limit: u64, pace: &mut Pace<'_>) -> Result<Settling, KvError> {
+    pub(crate) fn begin(transaction: &Transaction, limit: u64, pace: &mut Pace<'_>) -> Result<Settling, KvError> {
         let left = open_mut(transaction)?.len().map_err(storage("reading"))?;
         pace.expect(left.saturating_sub(limit) as usize);
         Ok(Settling { limit, left })
@@ -95,13 +96,14 @@ impl Settling {
     pub(crate) fn write(
         &mut self,
         file: &File,
-        transaction: &WriteTransaction,
+        transaction: &Transaction,
         pace: &mut Pace<'_>,
     ) -> Result<bool, KvError> {
         let surplus = self.left.saturating_sub(self.limit);
         if surplus > 0 {
-            let mut pending = open_mut(transaction)?;
-            let mut keys = open_table(transaction, Table::Keys)?;
+            // A head only moves from one table to the other.
+            let mut pending = open_mut(transaction)?.unnoted();
+            let mut keys = transaction.table(Table::Keys)?.unnoted();
             let pages = keys.len().map_err(storage("reading"))? / PAGE_HEADS + 1;
             // Heads that waited for a whole round are twice as dense as others.
             let portion = surplus.min(PART_PAGES * (2 * self.left / pages).clamp(1, PAGE_HEADS));
@@ -109,7 +111,7 @@ impl Settling {
             self.left = pending.len().map_err(storage("reading"))?;
         }
         if self.left == 0 {
-            transaction.delete_table(PENDING).map_err(storage("writing to"))?;
+            transaction.delete_empty_table(PENDING)?;
         }
         Ok(self.left <= self.limit)
     }
@@ -138,7 +140,7 @@ fn move_some(
         pace.step(1);
     }
     let next = [last, &[0][..]].concat();
-    pending.retain_in::<&[u8], _>(&rows[0].0[..]..&next[..], |_, _| false).map_err(storage("writing to"))?;
+    pending.remove_range(&rows[0].0, &next, |_, _| true)?;
     *from = next;
     Ok(())
 }

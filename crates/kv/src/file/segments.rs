@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use redb::{ReadableTable, WriteTransaction};
+use redb::ReadableTable;
 
 use crate::error::{KvError, storage};
-use crate::file::base::{RowTable, open_table};
+use crate::file::transaction::{RowTable, Transaction};
 use crate::file::value_log::KeptSegments;
 use crate::file::values;
 use crate::rows::segment::{LogPointer, SegmentUsage};
@@ -50,11 +50,11 @@ impl SegmentChanges {
     /// length of a new segment.
     pub(crate) fn write(
         self,
-        transaction: &WriteTransaction,
+        transaction: &Transaction,
         kept: &KeptSegments,
         length: impl Fn(u64) -> u64,
     ) -> Result<(), KvError> {
-        let mut table = open_table(transaction, Table::Segments)?;
+        let mut table = transaction.table(Table::Segments)?;
         for (segment, change) in self.0 {
             change.write(&mut table, segment, &length)?;
         }
@@ -63,7 +63,7 @@ impl SegmentChanges {
             if copied > COPIED_BYTES_MAX {
                 break;
             }
-            let mut values = open_table(transaction, Table::Values)?;
+            let mut values = transaction.table(Table::Values)?;
             values::copy_back(&mut values, kept, segment, usage.from..usage.to)?;
             table.remove(&segment.to_be_bytes()[..]).map_err(storage("writing to"))?;
             copied += usage.live;

@@ -5,12 +5,13 @@
 
 use bytes::Bytes;
 use redb::ReadableTable;
-use std::ops::{Bound, Range};
+use std::ops::Range;
 
 use crate::error::{KvError, storage};
-use crate::file::base::{Base, RowCursor, RowTable, remove_range};
+use crate::file::base::Base;
 use crate::file::in_log::InLog;
 use crate::file::segments::SegmentChanges;
+use crate::file::transaction::{RowCursor, RowTable};
 use crate::file::value_log::KeptSegments;
 use crate::rows::large_value::{CUT_SHORT, Row, SMALL_BYTES_MAX, ValuePointer, counted, logged_key, rows};
 use crate::rows::place::ChangePosition;
@@ -98,7 +99,7 @@ impl<'t> ValueWriter<'t> {
             Row::of(key.value(), row.value()).map(|row| row.end())
         };
         let next = last.map(end).transpose()?.unwrap_or(0);
-        let end = table.upper_bound_mut(Bound::<&[u8]>::Unbounded).map_err(storage("writing to"))?;
+        let end = table.end()?;
         Ok(ValueWriter { end, next, written: 0, counted: 0, in_log, segments })
     }
 
@@ -136,7 +137,7 @@ impl<'t> ValueWriter<'t> {
 
     fn insert(&mut self, key: &[u8], row: &[u8]) -> Result<(), KvError> {
         self.written += (key.len() + row.len()) as u64;
-        self.end.insert_before(key, row).map_err(storage("writing to"))
+        self.end.insert(key, row).map_err(storage("writing to"))
     }
 
     fn take_places(&mut self, pointer: ValuePointer) -> ValuePointer {
@@ -152,7 +153,7 @@ impl<'t> ValueWriter<'t> {
 
     /// Ends writing. Returns the bytes by which the rows count for the size of the state.
     pub(crate) fn close(self) -> Result<u64, KvError> {
-        self.end.close().map_err(storage("writing to"))?;
+        self.end.close()?;
         Ok(self.counted)
     }
 }
@@ -168,7 +169,7 @@ pub(crate) fn remove(
     // Values that were written together are often removed together, so neighbours are removed in one pass.
     for neighbours in gone.chunk_by(|before, next| before.end() == next.row) {
         let (from, to) = (neighbours[0].row, neighbours[neighbours.len() - 1].end());
-        remove_range(table, &from.to_be_bytes(), &to.to_be_bytes(), |key, row| {
+        table.remove_range(&from.to_be_bytes(), &to.to_be_bytes(), |key, row| {
             match Row::of(key, row) {
                 Ok(row) => {
                     bytes += row.counted();

@@ -1,6 +1,7 @@
 //! Rewriting the file, to make it smaller, while the machine works.
 
 use super::*;
+use crate::{CheckpointDone, Rewrite, Table};
 
 /// A machine whose file is mostly empty.
 fn bloated() -> Machine {
@@ -70,4 +71,68 @@ fn damage_in_the_old_file_is_reported_and_not_copied() {
     let shrink = kv.begin_shrink(Bytes::new()).unwrap();
     let error = shrink.run(Disk::default(), 5, || -> io::Result<Disk> { panic!("the new file is not complete") });
     assert!(error.unwrap_err().is_damage());
+}
+
+/// Any command that changes some table. Large values lie in the log, and compactions make the state copy them back.
+fn random_command(machine: &Machine, seed: &mut u64) -> Command {
+    let key = format!("k{:03}", random(seed) % 200);
+    let lease = (random(seed) % 3 + 1) as i64;
+    match random(seed) % 24 {
+        0..8 => put(&key, &"v".repeat((random(seed) % 40) as usize)),
+        8..12 => put(&key, &format!("{seed}").repeat(400)),
+        12..15 => put_leased(&key, lease),
+        15..18 => delete(&key, ""),
+        18 => delete(&key, &format!("{}~", &key[..3])),
+        19 | 20 => Command::LeaseGrant { id: lease, ttl: 9 },
+        21 => Command::LeaseRevoke { id: lease },
+        _ => Command::Compact { revision: machine.kv.revision() - (random(seed) % 50) as i64 },
+    }
+}
+
+/// The rows of all tables, except the one with the file's format.
+fn all_rows(done: &CheckpointDone) -> Vec<(Table, Vec<u8>, Vec<u8>)> {
+    let mut rows = Vec::new();
+    for table in Table::ALL {
+        let mut add = |key: &[u8], row: &[u8]| {
+            rows.extend((key != crate::file::base::FORMAT_ROW).then(|| (table, key.to_vec(), row.to_vec())));
+            Ok(true)
+        };
+        done.base.visit(table, &[], None, &mut add).unwrap();
+    }
+    rows
+}
+
+#[test]
+fn a_copy_follows_the_checkpoints_between_its_steps() {
+    for mut seed in (1..=24_u64).map(|seed| seed.wrapping_mul(0x9e37_79b9_7f4a_7c15)) {
+        let mut machine = Machine::with_log();
+        machine.kv.batch().use_range_tombstones(1 + (random(&mut seed) % 12) as usize);
+        let mut work = |machine: &mut Machine| {
+            for _ in 0..random(&mut seed) % 60 {
+                machine.apply(&random_command(machine, &mut seed));
+            }
+            machine.put("always", "new");
+            machine.begin_checkpoint(bytes("opaque")).unwrap().run().unwrap()
+        };
+        for _ in 0..10 {
+            let done = work(&mut machine);
+            drop(machine.kv.finish_checkpoint(done));
+        }
+        let small = Disk { log: machine.disk.log.clone(), ..Disk::default() };
+        let mut done = work(&mut machine);
+        let mut rewrite = Rewrite::begin(&done, small.clone(), 5).unwrap();
+        let mut steps = 1;
+        while !rewrite.advance(&done, &mut || ()).unwrap() {
+            drop(machine.kv.finish_checkpoint(done));
+            done = work(&mut machine);
+            steps += 1;
+        }
+        let installed = rewrite.install(&done, || Ok(small.clone())).unwrap();
+        assert!(steps > 1 && all_rows(&installed) == all_rows(&done), "after {steps} steps");
+
+        let hash = machine.kv.reader().hash().unwrap();
+        drop(machine.kv.finish_checkpoint(installed));
+        machine.disk = small;
+        assert_eq!(machine.crash().kv.reader().hash().unwrap(), hash);
+    }
 }

@@ -8,6 +8,7 @@ pub(crate) mod hash;
 pub(crate) mod inspect;
 pub(crate) mod piece;
 pub(crate) mod refound;
+pub(crate) mod rewrite;
 pub(crate) mod scrub;
 pub(crate) mod shrink;
 pub(crate) mod snapshot;

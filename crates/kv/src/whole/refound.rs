@@ -7,7 +7,7 @@ use redb::StorageBackend;
 
 use crate::apply::lease::LeaseRow;
 use crate::error::{KvError, storage};
-use crate::file::base::{Base, File, Mark, open_table, write_mark};
+use crate::file::base::{Base, File, Mark, write_mark};
 use crate::table::Table;
 
 /// The cache for a file that is opened for one small change.
@@ -62,11 +62,11 @@ pub fn refound(backend: impl StorageBackend, refounding: &Refounding) -> Result<
     let transaction = file.begin()?;
     for (table, key, value_bytes) in rows {
         mark.bytes = mark.bytes.saturating_sub((key.len() + value_bytes) as u64);
-        let mut table = open_table(&transaction, table)?;
+        let mut table = transaction.table(table)?;
         table.remove(&key[..]).map_err(storage("writing to"))?;
     }
     write_mark(&transaction, &mark, &refounding.opaque)?;
-    transaction.commit().map_err(storage("committing to"))?;
+    transaction.commit("committing to")?;
     Ok(Founded { applied: (mark.index, mark.term), revision: mark.revision })
 }
 
@@ -83,7 +83,7 @@ pub fn rewind(backend: impl StorageBackend, (index, term): (u64, u64)) -> Result
     let transaction = file.begin()?;
     {
         // Only entries after a lease's grant can end it, so an index of the old log would keep it alive.
-        let mut leases = open_table(&transaction, Table::Leases)?;
+        let mut leases = transaction.table(Table::Leases)?;
         for row in base.range(Table::Leases, &[], None)? {
             let (key, value) = row?;
             let lease = LeaseRow::decode(value.value())?;
@@ -92,7 +92,7 @@ pub fn rewind(backend: impl StorageBackend, (index, term): (u64, u64)) -> Result
                 leases.insert(key.value(), &row[..]).map_err(storage("writing to"))?;
             }
         }
-        let mut alarms = open_table(&transaction, Table::Alarms)?;
+        let mut alarms = transaction.table(Table::Alarms)?;
         for row in base.range(Table::Alarms, &[], None)? {
             let (key, value) = row?;
             mark.bytes = mark.bytes.saturating_sub((key.value().len() + value.value().len()) as u64);
@@ -100,7 +100,7 @@ pub fn rewind(backend: impl StorageBackend, (index, term): (u64, u64)) -> Result
         }
     }
     write_mark(&transaction, &mark, base.opaque())?;
-    transaction.commit().map_err(storage("committing to"))
+    transaction.commit("committing to")
 }
 
 #[cfg(test)]

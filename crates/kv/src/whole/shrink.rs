@@ -1,29 +1,21 @@
-//! Makes the state file as small as its content: it writes a checkpoint, and then all rows to a second file, in order
-//! and without gaps. That file replaces the first one.
+//! Makes the state file as small as its content in one go: a checkpoint, and then all steps of a [`Rewrite`].
 //!
 //! Commands and reads continue meanwhile. Other checkpoints wait, so everything that commands write stays in memory
-//! until the new file is ready.
+//! until the new file is ready. For a large state, use [`Rewrite`] directly.
 
 use std::io;
-use std::sync::Arc;
 
 use redb::StorageBackend;
 
 use crate::error::KvError;
-use crate::file::base::{Base, File};
 use crate::file::checkpoint::{Checkpoint, CheckpointDone};
-use crate::whole::snapshot::{SnapshotSink, SnapshotSource};
-
-/// About how many bytes are copied at a time.
-const PORTION_BYTES: usize = 256 << 10;
+use crate::whole::rewrite::Rewrite;
 
 /// A checkpoint and the new file, to be written on any thread that has time.
 #[derive(Debug)]
 #[must_use = "a checkpoint that does not run blocks those after it"]
 pub struct Shrink {
     pub(crate) checkpoint: Checkpoint,
-    /// Memory for pages of the new file.
-    pub(crate) cache_bytes: usize,
 }
 
 /// The result. There is a checkpoint in every case.
@@ -61,27 +53,16 @@ impl Shrink {
         install: impl FnOnce() -> io::Result<C>,
     ) -> Result<Shrunk, KvError> {
         let done = self.checkpoint.run()?;
-        let base = Arc::new(done.base);
-        if let Err(error) = copy(&base, target, salt) {
-            if base.file().sealed().damage().is_some() {
-                return Err(error);
-            }
-            // The copy was the only other user of the base, and it has ended.
-            let base = Arc::try_unwrap(base).or_else(|base| Base::pin(Arc::clone(base.file())))?;
-            return Ok(Shrunk { done: CheckpointDone { base }, kept: Some(error) });
+        match copy(&done, target, salt) {
+            Ok(rewrite) => Ok(Shrunk { done: rewrite.install(&done, install)?, kept: None }),
+            Err(error) if done.base.file().sealed().damage().is_some() => Err(error),
+            Err(error) => Ok(Shrunk { done, kept: Some(error) }),
         }
-        let installed = install().map_err(|source| KvError::from_io("replacing", source))?;
-        let file = File::open(installed, self.cache_bytes, salt)?.beside(base.file().kept().clone());
-        let done = CheckpointDone { base: Base::pin(Arc::new(file))? };
-        Ok(Shrunk { done, kept: None })
     }
 }
 
-fn copy(base: &Arc<Base>, target: impl StorageBackend, salt: u64) -> Result<(), KvError> {
-    let mut source = SnapshotSource::beside_log(Arc::clone(base));
-    let mut sink = SnapshotSink::create(target, salt)?;
-    while let Some(piece) = source.next_rows(PORTION_BYTES)? {
-        sink.write(&piece)?;
-    }
-    sink.finish()
+fn copy(done: &CheckpointDone, target: impl StorageBackend, salt: u64) -> Result<Rewrite, KvError> {
+    let mut rewrite = Rewrite::begin(done, target, salt)?;
+    while !rewrite.advance(done, &mut || ())? {}
+    Ok(rewrite)
 }

@@ -2,19 +2,17 @@
 //! receiving file becomes a state only with the last piece.
 
 use std::fmt;
-use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use kontiki_checksummed_file::FORMAT;
-use redb::{
-    CursorError, Durability, ReadOnlyDatabase, ReadTransaction, ReadableDatabase, StorageBackend, WriteTransaction,
-};
+use redb::{CursorError, ReadOnlyDatabase, ReadTransaction, ReadableDatabase, StorageBackend};
 
 use crate::apply::auth;
 use crate::error::{KvError, storage};
-use crate::file::base::{Base, FORMAT_ROW, File, OPAQUE_ROW, create_tables, holds_state, open_table, write_receiving};
+use crate::file::base::{Base, FORMAT_ROW, File, OPAQUE_ROW, create_tables, holds_state, write_receiving};
 use crate::file::pending::{self, Merged, ReadTable};
+use crate::file::transaction::Transaction;
 use crate::file::walk;
 use crate::planted::{bug, planted};
 use crate::rows::large_value::{self, Row};
@@ -41,8 +39,6 @@ pub struct SnapshotSource {
     /// The next table, and the first key to read there. The totals come after the last table.
     table: usize,
     from: Vec<u8>,
-    /// True if the receiver uses the same log segments, so that the values in them need not be sent.
-    beside_log: bool,
     ended: bool,
     totals: Totals,
 }
@@ -56,12 +52,7 @@ impl fmt::Debug for SnapshotSource {
 impl SnapshotSource {
     pub(crate) fn new(base: Arc<Base>) -> SnapshotSource {
         let totals = Totals::default();
-        SnapshotSource { database: None, base, table: 0, from: Vec::new(), beside_log: false, ended: false, totals }
-    }
-
-    /// For a file that replaces this one.
-    pub(crate) fn beside_log(base: Arc<Base>) -> SnapshotSource {
-        SnapshotSource { beside_log: true, ..SnapshotSource::new(base) }
+        SnapshotSource { database: None, base, table: 0, from: Vec::new(), ended: false, totals }
     }
 
     /// Index and term of the last log entry in the snapshot.
@@ -123,7 +114,7 @@ impl SnapshotSource {
             let users = matches!(table, Table::AuthUsers | Table::AuthRoles);
             let is_missing = planted(bug::LEASES_MISSING_IN_SNAPSHOT) && table == Table::Leases
                 || planted(bug::USERS_MISSING_IN_SNAPSHOT) && users;
-            if !is_missing && (self.beside_log || table != Table::Segments) {
+            if !is_missing && table != Table::Segments {
                 self.add_rows(&transaction, table, &mut piece)?;
             }
             if piece.is_full() {
@@ -155,7 +146,6 @@ impl SnapshotSource {
     /// Adds a row in the form that the receiver needs.
     fn add_row(&self, table: Table, key: &[u8], row: &[u8], piece: &mut Piece) -> Result<(), KvError> {
         if table == Table::Values
-            && !self.beside_log
             && let Row::Logged(number, logged) = Row::of(key, row)?
         {
             let value = self.base.file().kept().read(logged)?;
@@ -193,7 +183,7 @@ impl SnapshotSink {
         let transaction = file.begin()?;
         create_tables(&transaction)?;
         write_receiving(&transaction, true)?;
-        transaction.commit().map_err(storage("committing to"))?;
+        transaction.commit("committing to")?;
         Ok(SnapshotSink {
             file,
             received: Received::default(),
@@ -240,12 +230,9 @@ impl SnapshotSink {
 
     /// Writes the pieces that were received. Only the last portion is durable, because the file is of no use before.
     fn write_portion(&mut self, last: bool) -> Result<(), KvError> {
-        let mut transaction = self.file.begin()?;
+        let transaction = self.file.begin()?;
         if last {
             write_receiving(&transaction, false)?;
-        } else {
-            transaction.set_quick_repair(false);
-            transaction.set_durability(Durability::None).map_err(storage("writing to"))?;
         }
         for rows in std::mem::take(&mut self.portion) {
             self.write_rows(&transaction, &rows)?;
@@ -254,14 +241,15 @@ impl SnapshotSink {
         if last && !holds_state(&transaction)? {
             return Err(self.received.unusable("unsupported state format"));
         }
-        transaction.commit().map_err(storage("committing a snapshot to"))
+        let action = "committing a snapshot to";
+        if last { transaction.commit(action) } else { transaction.commit_part_of_copy(action) }
     }
 
-    fn write_rows(&mut self, transaction: &WriteTransaction, rows: &[u8]) -> Result<(), KvError> {
+    fn write_rows(&mut self, transaction: &Transaction, rows: &[u8]) -> Result<(), KvError> {
         let mut wire = Wire::new(rows);
         let mut next = next_row(&mut wire);
         while let Some((table, ..)) = next {
-            let mut target = open_table(transaction, table)?;
+            let mut target = transaction.table(table)?;
             if table == Table::Meta {
                 // Some of its rows exist already.
                 while let Some((_, key, value)) = next.take_if(|(of, ..)| *of == table) {
@@ -273,16 +261,15 @@ impl SnapshotSink {
                 }
                 continue;
             }
-            let end = Bound::<&[u8]>::Unbounded;
-            let mut cursor = target.upper_bound_mut(end).map_err(storage("writing to"))?;
+            let mut cursor = target.end()?;
             while let Some((_, key, value)) = next.take_if(|(of, ..)| *of == table) {
-                match cursor.insert_before(key, value) {
+                match cursor.insert(key, value) {
                     Ok(()) => next = next_row(&mut wire),
                     Err(CursorError::UnorderedKey) => return Err(self.received.unusable("rows out of order")),
                     Err(error) => return Err(storage("writing to")(error)),
                 }
             }
-            cursor.close().map_err(storage("writing to"))?;
+            cursor.close()?;
         }
         Ok(())
     }

@@ -1,6 +1,7 @@
 //! The files of a data directory: which member it belongs to, and the state.
 
 mod content;
+mod copies;
 mod identity;
 mod kept;
 mod lineage;

@@ -10,7 +10,7 @@
 //! the next attempt.
 //!
 //! Data is synced in small parts. If the disk received a checkpoint of many megabytes at once, the next sync of the log
-//! would have to wait for it, and all clients with it.
+//! would have to wait for it, and all clients with it. The parts get smaller while the log is slow.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -22,6 +22,7 @@ use kontiki_raft::planted::planted;
 use kontiki_sync::{Condvar, Mutex, MutexGuard, RwLock};
 use kontiki_world::{DirectoryLock, Disk, File, OpenMode, is_full};
 
+use super::copies::Copies;
 use super::kept::{self, KeptFiles};
 use crate::bug;
 
@@ -38,6 +39,7 @@ const INCOMING_UNSYNCED_BYTES_MAX: u64 = 16 << 20;
 struct Space {
     state: Mutex<SpaceState>,
     changed: Condvar,
+    copies: Copies,
 }
 
 #[derive(Debug, Default)]
@@ -69,6 +71,7 @@ impl Space {
         while full(&result) && !state.closed {
             state = self.changed.wait_timeout(state, GROW_AGAIN).0;
             drop(state); // an attempt may take long, and others read this state
+            self.copies.give_up_all();
             result = attempt();
             state = self.state();
         }
@@ -99,6 +102,7 @@ impl Unsynced {
 #[derive(Debug)]
 pub struct StateFile {
     file: Arc<dyn File>,
+    disk: Arc<dyn Disk>,
     /// Where to wait for space. None if a full disk is an error.
     space_to_wait_for: Option<Arc<Space>>,
     /// A write takes this lock for reading, and a sync for writing, so a sync covers everything that is recorded here.
@@ -109,13 +113,14 @@ pub struct StateFile {
 }
 
 impl StateFile {
-    fn new(file: Arc<dyn File>, space_to_wait_for: Option<Arc<Space>>, lock: Arc<DirectoryLock>) -> StateFile {
+    fn new(file: Arc<dyn File>, space_to_wait_for: Option<Arc<Space>>, dir: &StateDir) -> StateFile {
         StateFile {
             file,
+            disk: dir.disk(),
             space_to_wait_for,
             unsynced: RwLock::default(),
             unsynced_max: UNSYNCED_BYTES_MAX,
-            _lock: lock,
+            _lock: dir.lock.clone(),
         }
     }
 
@@ -172,7 +177,8 @@ impl redb::StorageBackend for StateFile {
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        if self.write_noted(offset, data)? < self.unsynced_max { Ok(()) } else { self.sync_data() }
+        let unsynced = self.write_noted(offset, data)?;
+        if self.disk.is_sync_due(unsynced, self.unsynced_max) { self.sync_data() } else { Ok(()) }
     }
 }
 
@@ -230,7 +236,7 @@ impl StateDir {
         self.dir.join("state.redb")
     }
 
-    pub(super) fn disk(&self) -> Arc<dyn Disk> {
+    pub(crate) fn disk(&self) -> Arc<dyn Disk> {
         Arc::clone(&self.disk)
     }
 
@@ -256,6 +262,9 @@ impl StateDir {
     /// Records that the state begins or ends to wait for space. This is for programs that hold back its writes
     /// themselves.
     pub fn hold(&self, held: bool) {
+        if held {
+            self.space.copies.give_up_all();
+        }
         let mut state = self.space.state();
         state.waiting = if held { state.waiting + 1 } else { state.waiting.saturating_sub(1) };
     }
@@ -283,7 +292,7 @@ impl StateDir {
 
     /// The current file, whose writes wait for space.
     fn file(&self, file: Arc<dyn File>) -> StateFile {
-        StateFile::new(file, Some(self.space.clone()), self.lock.clone())
+        StateFile::new(file, Some(self.space.clone()), self)
     }
 
     fn incoming(&self) -> PathBuf {
@@ -315,18 +324,32 @@ impl StateDir {
         Ok(StateFile { unsynced_max: INCOMING_UNSYNCED_BYTES_MAX, ..self.create(&self.incoming())? })
     }
 
-    /// Creates an empty file for a smaller copy of the state. A full disk is an error there.
+    /// Creates an empty file for a smaller copy of the state. A full disk is an error there. The copy is destroyed if a
+    /// checkpoint needs its space.
     ///
     /// # Errors
     /// If the operating system reports one.
     pub fn create_smaller(&self) -> io::Result<StateFile> {
-        self.create(&self.smaller())
+        self.space.copies.take(&self.smaller());
+        let copy = self.create(&self.smaller())?;
+        self.space.copies.add(self.smaller(), self.disk(), &copy.file);
+        Ok(copy)
+    }
+
+    /// False if the smaller copy has been destroyed.
+    pub(crate) fn has_smaller(&self) -> bool {
+        self.space.copies.contains(&self.smaller())
+    }
+
+    /// Protects a complete smaller copy from being destroyed. False if it is too late for that.
+    pub(crate) fn keep_smaller(&self) -> bool {
+        self.space.copies.take(&self.smaller())
     }
 
     fn create(&self, path: &Path) -> io::Result<StateFile> {
         self.remove(path)?;
         let file = self.disk.open(path, OpenMode::New)?;
-        Ok(StateFile::new(file, None, self.lock.clone()))
+        Ok(StateFile::new(file, None, self))
     }
 
     /// Removes an unfinished snapshot that will not be used, because a full disk needs its space.
@@ -336,6 +359,7 @@ impl StateDir {
 
     /// The same for an unfinished copy of the state.
     pub fn discard_smaller(&self) {
+        self.space.copies.take(&self.smaller());
         self.discard(&self.smaller());
     }
 
@@ -367,6 +391,7 @@ impl StateDir {
     /// # Errors
     /// If the operating system reports one.
     pub fn install_smaller(&self) -> io::Result<StateFile> {
+        self.keep_smaller();
         // A new name may also need space. Only checkpoints wait for this thread.
         self.space.wait_for(|| self.disk.rename(&self.smaller(), &self.current()))?;
         self.installed()
@@ -460,6 +485,21 @@ mod tests {
         file.set_len(1 << 30).unwrap();
         file.write(0, &[1; 4_096]).unwrap();
         assert!(is_full(&file.write(4_096, &[1; 4_096]).unwrap_err()));
+    }
+
+    #[test]
+    fn a_state_that_cannot_grow_takes_the_space_of_a_smaller_copy() {
+        let (disk, dir) = state_dir();
+        let (file, copy) = (dir.open_current().unwrap(), dir.create_smaller().unwrap());
+        copy.write(0, &[1; 8_192]).unwrap();
+        disk.full(Some(0));
+        std::thread::scope(|scope| {
+            scope.spawn(|| file.write(0, b"first").unwrap());
+            until(|| !dir.has_smaller());
+            disk.full(None);
+        });
+        assert_eq!((copy.len().unwrap(), dir.keep_smaller()), (0, false));
+        assert_eq!(disk.list(Path::new("/state")).unwrap(), ["state.redb"]);
     }
 
     #[test]

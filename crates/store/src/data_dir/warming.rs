@@ -1,7 +1,7 @@
 //! Reads the state into the page cache after a start, while the member already serves requests.
 //!
 //! After a reboot, a list would otherwise fetch its values one by one, and a cloud volume allows only a few thousand reads per
-//! second. Reading the files in order is many times faster. Only one read is in progress at a time, so the log waits little.
+//! second. Reading the files in order is many times faster. Only one read is in progress at a time, and they yield to the log.
 
 use std::io;
 use std::path::PathBuf;
@@ -49,6 +49,7 @@ fn warm(disk: &dyn Disk, files: &[PathBuf], bytes_max: u64, is_closed: &dyn Fn()
                     break;
                 }
                 left -= length;
+                disk.yield_to_log(length);
             }
             Ok(())
         };

@@ -109,6 +109,7 @@ impl Receiving {
             Some(mut sink) => {
                 let written = taken(sink.write(rows))?.is_some();
                 if written {
+                    dir.disk().yield_to_log(rows.len() as u64);
                     *stage = Stage::Open(dir.clone(), sink);
                 }
                 written

@@ -1,4 +1,5 @@
-//! Lets background work make way for requests: if its thread had to wait for a processor, it pauses for a while.
+//! Lets background work make way for requests: it pauses for a while if its thread had to wait for a processor, or
+//! if the log has to wait for the disk.
 //!
 //! A low priority of the thread would not be enough. The work sometimes holds locks that others need, and it would keep
 //! them for as long as it gets no processor. So it pauses at moments of its own choice, when it holds none.
@@ -44,7 +45,7 @@ impl Rests {
         Rests { left: time.unwrap_or(self.left), ..self }
     }
 
-    /// Pauses if others need the processor.
+    /// Pauses if others need the processor or the disk.
     pub(crate) fn take(&mut self) {
         let rest = self.due();
         if !rest.is_zero() {
@@ -59,7 +60,9 @@ impl Rests {
             return Duration::ZERO;
         }
         let queued = self.clock.queued();
-        let rest = (TIMES * queued.saturating_sub(self.queued)).min(REST_MAX).min(self.left);
+        let worked = now - self.next + WORK;
+        let for_log = worked.mul_f64(1.0 / self.state.disk().background_share() - 1.0);
+        let rest = (TIMES * queued.saturating_sub(self.queued)).max(for_log).min(REST_MAX).min(self.left);
         self.queued = queued;
         self.left -= rest;
         self.next = now + rest + WORK;

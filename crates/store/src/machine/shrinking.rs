@@ -1,16 +1,19 @@
-//! Makes the state file as small as its content, in the background. A checkpoint is written to a second file, which
-//! then replaces the first.
+//! Makes the state file as small as its content, in the background. Checkpoints follow each other without a pause, and each
+//! one is followed by a step of a [`Rewrite`] into a second file, which finally replaces the first.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
-use bytes::Bytes;
-use kontiki_engine::{CheckpointJob, MachineError};
-use kontiki_kv::Kv;
-use kontiki_raft::SnapshotMeta;
+use kontiki_engine::MachineError;
+use kontiki_kv::{CheckpointDone, Rewrite};
 use kontiki_sync::Mutex;
 
 use crate::data_dir::StateDir;
-use crate::machine::{Done, failure, kv_failure};
+use crate::machine::{StoreMachine, failure, kv_failure};
+
+/// How long a step may pause in all. The next checkpoint waits for it.
+pub const RESTS_MAX: Duration = Duration::from_millis(500);
 
 /// Counts how often the state was replaced. If that happens while the file is being rewritten, the rewritten file must
 /// not be used.
@@ -37,48 +40,121 @@ impl StateGeneration {
     }
 }
 
-/// The work of a checkpoint that rewrites the file. None if another checkpoint is running.
-pub fn begin(
-    kv: &mut Kv,
-    dir: &StateDir,
-    generation: &StateGeneration,
-    meta: SnapshotMeta,
-    opaque: Bytes,
+/// How far a step has come.
+#[derive(Debug)]
+pub enum Shrinking {
+    /// The next checkpoint takes another step.
+    Continues(Box<Rewrite>),
+    /// The new file has replaced the old one.
+    Installed,
+    /// The old file stays.
+    GivenUp,
+}
+
+/// The step that follows a checkpoint.
+pub struct Step {
+    /// None before the first step.
+    rewrite: Option<Box<Rewrite>>,
+    dir: StateDir,
+    generation: StateGeneration,
+    begun: u64,
     salt: u64,
-) -> Option<CheckpointJob<Done>> {
-    let shrink = kv.begin_shrink(opaque)?;
-    let (dir, generation, begun) = (dir.clone(), generation.clone(), generation.present());
-    Some(Box::new(move || {
-        let target = match dir.create_smaller() {
-            Ok(target) => target,
+}
+
+impl Step {
+    /// If it installs the new file, it replaces `done` with the same checkpoint in that file.
+    pub fn run(mut self, done: &mut CheckpointDone, rest: &mut dyn FnMut()) -> Result<Shrinking, MachineError> {
+        let rewrite = match self.advance(done, rest) {
+            // The engine drops the result of a replaced state, on a thread that must not wait for a file to close.
+            Ok((rewrite, false)) if self.generation.present() != self.begun => {
+                drop(rewrite);
+                self.dir.discard_smaller();
+                return Ok(Shrinking::GivenUp);
+            }
+            Ok((rewrite, false)) => return Ok(Shrinking::Continues(rewrite)),
+            Ok((rewrite, true)) => rewrite,
             Err(error) => {
-                kept(&error);
-                let kv = shrink.without_rewriting().run().map_err(kv_failure)?;
-                return Ok(Done { meta, kv, rewritten: false });
+                self.dir.discard_smaller();
+                if done.is_damaged() {
+                    return Err(MachineError { damaged: true, ..error });
+                }
+                tracing::warn!(
+                    error = error.reason,
+                    "could not shrink the state file; continuing with the existing file"
+                );
+                return Ok(Shrinking::GivenUp);
             }
         };
         let mut replaced = false;
         let install = || {
-            generation.unless_replaced(begun, || dir.install_smaller()).unwrap_or_else(|| {
+            self.generation.unless_replaced(self.begun, || self.dir.install_smaller()).unwrap_or_else(|| {
                 replaced = true;
                 Err(std::io::Error::other("the state file was replaced during the rewrite"))
             })
         };
-        match shrink.run(target, salt, install) {
-            Ok(shrunk) => {
-                if let Some(error) = &shrunk.kept {
-                    kept(error);
-                    dir.discard_smaller();
-                }
-                Ok(Done { meta, kv: shrunk.done, rewritten: shrunk.kept.is_none() })
-            }
+        *done = match rewrite.install(done, install) {
+            Ok(installed) => installed,
             // The engine has given up this checkpoint, as it does after damage.
-            Err(error) if replaced => Err(MachineError { damaged: true, ..failure(error) }),
-            Err(error) => Err(kv_failure(error)),
+            Err(error) if replaced => {
+                self.dir.discard_smaller();
+                return Err(MachineError { damaged: true, ..failure(error) });
+            }
+            Err(error) => return Err(kv_failure(error)),
+        };
+        Ok(Shrinking::Installed)
+    }
+
+    fn advance(&mut self, done: &CheckpointDone, rest: &mut dyn FnMut()) -> Result<(Box<Rewrite>, bool), MachineError> {
+        // If a snapshot or a repair has replaced the state since the last step, the copy starts over.
+        let mut rewrite = match self.rewrite.take().filter(|rewrite| rewrite.follows(done)) {
+            Some(rewrite) => rewrite,
+            None => {
+                let target = self.dir.create_smaller().map_err(failure)?;
+                Box::new(Rewrite::begin(done, target, self.salt).map_err(kv_failure)?)
+            }
+        };
+        let is_complete = self.dir.has_smaller() && rewrite.advance(done, rest).map_err(kv_failure)?;
+        let is_intact = if is_complete { self.dir.keep_smaller() } else { self.dir.has_smaller() };
+        if !is_intact {
+            return Err(failure("the disk is full"));
         }
-    }))
+        Ok((rewrite, is_complete))
+    }
 }
 
-fn kept(error: &dyn std::fmt::Display) {
-    tracing::warn!(%error, "could not shrink the state file; continuing with the existing file");
+impl StoreMachine {
+    /// True while a defragmentation is waiting or running. It survives the replacement of the state, and keeps a tenant open.
+    pub(crate) fn is_shrinking(&self) -> bool {
+        self.has_begun_shrinking || self.link.shrink_wanted.load(Relaxed)
+    }
+
+    pub(super) fn begin_shrinking_step(&mut self) -> Step {
+        // A request that arrives during a copy gets another one, because what it wants removed may have been copied.
+        if self.rewrite.is_none() {
+            self.link.shrink_wanted.store(false, Relaxed);
+        }
+        self.has_begun_shrinking = true;
+        Step {
+            rewrite: self.rewrite.take(),
+            dir: self.options.state.clone(),
+            generation: self.generation.clone(),
+            begun: self.generation.present(),
+            salt: self.options.entropy.draw(),
+        }
+    }
+
+    pub(super) fn finish_shrinking_step(&mut self, shrinking: Shrinking) {
+        match shrinking {
+            Shrinking::Continues(rewrite) => {
+                self.rewrite = Some(rewrite);
+                return;
+            }
+            Shrinking::Installed => {
+                self.scrub = Arc::new(Mutex::new(self.kv.scrub()));
+                tracing::info!(file_bytes = self.kv.reader().file_bytes(), "rewrote the state file");
+            }
+            Shrinking::GivenUp => {}
+        }
+        self.has_begun_shrinking = false;
+    }
 }

@@ -1,7 +1,10 @@
 //! Writes a snapshot, one blob at a time.
 
+use std::sync::Arc;
+
 use bytes::{BufMut, Bytes, BytesMut};
 use kontiki_kv::SnapshotSource;
+use kontiki_world::Disk;
 use sha2::{Digest, Sha256};
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -41,14 +44,14 @@ pub struct SnapshotStream {
     finished: bool,
     digest: Sha256,
     remaining: u64,
-    _hold: Hold,
+    hold: Hold,
 }
 
 /// What a stream keeps until it is dropped.
 #[derive(Debug)]
 pub(crate) enum Hold {
-    /// A permit, which limits the number of streams.
-    Permit(#[allow(dead_code, reason = "it is given back when dropped")] OwnedSemaphorePermit),
+    /// A permit, which limits the number of a running member's streams, and that member's disk.
+    Permit(#[allow(dead_code, reason = "it is given back when dropped")] OwnedSemaphorePermit, Arc<dyn Disk>),
     /// The directory of a stopped member.
     StoppedMember(#[allow(dead_code, reason = "its lock is released when dropped")] Box<StoppedMember>),
     /// Nothing.
@@ -74,7 +77,7 @@ impl SnapshotStream {
             ended: false,
             finished: false,
             digest: Sha256::new(),
-            _hold: hold,
+            hold,
         }
     }
 
@@ -153,6 +156,9 @@ impl SnapshotStream {
                 let length = u32::try_from(piece.len()).expect("a piece is little longer than the longest value");
                 self.waiting.put_u32(length);
                 self.waiting.put_slice(&piece);
+                if let Hold::Permit(_, disk) = &self.hold {
+                    disk.yield_to_log(length.into());
+                }
             }
             None => {
                 self.waiting.put_u32(0);

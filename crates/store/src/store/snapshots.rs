@@ -67,6 +67,6 @@ impl Store {
             taken_ms: parts.environment.clock.time_of_day_ms(),
             origin,
         };
-        Ok(SnapshotStream::new(source, header, self.history(), Hold::Permit(permit)))
+        Ok(SnapshotStream::new(source, header, self.history(), Hold::Permit(permit, parts.environment.disk.clone())))
     }
 }

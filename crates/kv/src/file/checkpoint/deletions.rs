@@ -6,13 +6,13 @@
 
 use std::ops::Bound;
 
-use redb::{ReadableTable, WriteTransaction};
+use redb::ReadableTable;
 
 use super::memory::{PAGE_BYTES, Written};
 use crate::error::{KvError, storage};
-use crate::file::base::{RowTable, open_table, remove_range};
 use crate::file::pace::Pace;
 use crate::file::pending::{self, Merged};
+use crate::file::transaction::{RowTable, Transaction};
 use crate::memory::range_tombstone::RangeTombstone;
 use crate::rows::digest::Digest;
 use crate::rows::place::ChangePosition;
@@ -50,11 +50,11 @@ impl<'w> DeletionWriter<'w> {
     /// Writes the next portion. Returns about how many bytes of pages that has changed, or none if nothing was left.
     pub(super) fn write_portion(
         &mut self,
-        transaction: &WriteTransaction,
+        transaction: &Transaction,
         has_pending: bool,
         pace: &mut Pace<'_>,
     ) -> Result<Option<u64>, KvError> {
-        let mut keys = open_table(transaction, Table::Keys)?;
+        let mut keys = transaction.table(Table::Keys)?;
         let mut pending = has_pending.then(|| pending::open_mut(transaction)).transpose()?;
         let portion = Portion::read(&keys, pending.as_ref(), &self.from, self.tombstone.to.as_deref())?;
         let Some((last, _)) = portion.heads().next_back() else {
@@ -64,9 +64,9 @@ impl<'w> DeletionWriter<'w> {
         let mut changed = 0;
         // A range can be full of keys that were deleted earlier, whose heads need not be written again.
         if portion.has_live_keys {
-            remove_range(&mut keys, &self.from, &next, |_, _| true)?;
+            keys.remove_range(&self.from, &next, |_, _| true)?;
             if let Some(pending) = &mut pending {
-                remove_range(pending, &self.from, &next, |_, _| true)?;
+                pending.remove_range(&self.from, &next, |_, _| true)?;
             }
             changed = self.insert(transaction, &mut keys, &portion)?;
         }
@@ -78,14 +78,14 @@ impl<'w> DeletionWriter<'w> {
     /// Inserts the heads of a portion into the gap that they have left, and deletes the keys that exist.
     fn insert(
         &mut self,
-        transaction: &WriteTransaction,
+        transaction: &Transaction,
         keys: &mut RowTable<'_>,
         portion: &Portion,
     ) -> Result<u64, KvError> {
-        let mut revisions = open_table(transaction, Table::Revisions)?;
-        let mut lease_keys = open_table(transaction, Table::LeaseKeys)?;
-        let mut gap = keys.lower_bound_mut(Bound::Included(&self.from[..])).map_err(storage("writing to"))?;
-        let mut end = revisions.upper_bound_mut(Bound::<&[u8]>::Unbounded).map_err(storage("writing to"))?;
+        let mut revisions = transaction.table(Table::Revisions)?;
+        let mut lease_keys = transaction.table(Table::LeaseKeys)?;
+        let mut gap = keys.gap_at(&self.from)?;
+        let mut end = revisions.end()?;
         let deletion = record::tombstone();
         let mut changed = 2 * portion.bytes.len() as u64; // a head and a version for each key
         let mut last_lease = 0;
@@ -94,7 +94,7 @@ impl<'w> DeletionWriter<'w> {
         for (prefix, old_head) in portion.heads() {
             let Head { mut tip, newest, .. } = Head::decode(old_head)?;
             if newest.tombstone {
-                gap.insert_before(prefix, old_head).map_err(storage("writing to"))?;
+                gap.insert(prefix, old_head).map_err(storage("writing to"))?;
                 continue;
             }
             user_key.clear();
@@ -103,7 +103,7 @@ impl<'w> DeletionWriter<'w> {
 
             row.clear();
             Head::put(&mut row, tip, &deletion, &[], false);
-            gap.insert_before(prefix, &row[..]).map_err(storage("writing to"))?;
+            gap.insert(prefix, &row[..]).map_err(storage("writing to"))?;
             self.written.note(row.len(), old_head.len());
 
             row.clear();
@@ -120,8 +120,8 @@ impl<'w> DeletionWriter<'w> {
             self.digest.deletion(&user_key, self.place.0, &newest);
             self.place.1 += 1;
         }
-        gap.close().map_err(storage("writing to"))?;
-        end.close().map_err(storage("writing to"))?;
+        gap.close()?;
+        end.close()?;
         Ok(changed)
     }
 }

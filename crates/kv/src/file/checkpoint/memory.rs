@@ -4,18 +4,17 @@
 //! not durable yet. When redb commits, it reads every changed page to compute a checksum. Parts are so small that all
 //! of these pages are still in its cache.
 
-use std::ops::Bound;
-
-use redb::{AccessGuard, Durability, ReadableTableMetadata, WriteTransaction};
+use redb::{AccessGuard, ReadableTableMetadata};
 
 use super::deletions::DeletionWriter;
 use crate::error::{KvError, storage};
-use crate::file::base::{File, RowCursor, RowTable, open_table};
+use crate::file::base::File;
 use crate::file::heads::HeadTables;
 use crate::file::in_log::InLog;
 use crate::file::pace::Pace;
 use crate::file::pending;
 use crate::file::segments::SegmentChanges;
+use crate::file::transaction::{RowCursor, RowTable, Transaction};
 use crate::file::values::ValueWriter;
 use crate::memory::memtable::{InFile, ListedVersion, Memtable};
 use crate::memory::range_tombstone::RangeTombstone;
@@ -61,7 +60,7 @@ impl<'m> MemoryWriter<'m> {
         in_log: &InLog,
         segments: &mut SegmentChanges,
         digest: &mut u64,
-    ) -> Result<(WriteTransaction, bool), KvError> {
+    ) -> Result<(Transaction, bool), KvError> {
         let mut transaction = self.file.begin()?;
         let pending::Plan { gathers, limit } = plan(&transaction, self.memtable)?;
         let mut has_pending = had_pending || gathers;
@@ -140,10 +139,10 @@ impl<'m> MemoryWriter<'m> {
     fn write_heads(
         &mut self,
         layer: &Memtable,
-        mut transaction: WriteTransaction,
+        mut transaction: Transaction,
         has_pending: bool,
         gathers: bool,
-    ) -> Result<WriteTransaction, KvError> {
+    ) -> Result<Transaction, KvError> {
         self.first = vec![Links::default(); layer.keys()];
         let mut newest = layer.newest_of_each().peekable();
         while newest.peek().is_some() {
@@ -191,11 +190,7 @@ impl<'m> MemoryWriter<'m> {
     }
 
     /// Moves pending heads to `keys` until at most `limit` are left. Returns true if some are left.
-    fn move_heads(
-        &mut self,
-        mut transaction: WriteTransaction,
-        limit: u64,
-    ) -> Result<(WriteTransaction, bool), KvError> {
+    fn move_heads(&mut self, mut transaction: Transaction, limit: u64) -> Result<(Transaction, bool), KvError> {
         let mut settling = pending::Settling::begin(&transaction, limit, &mut self.pace)?;
         while !settling.write(self.file, &transaction, &mut self.pace)? {
             transaction = commit_part(self.file, transaction)?;
@@ -206,10 +201,10 @@ impl<'m> MemoryWriter<'m> {
     fn write_versions(
         &mut self,
         layer: &Memtable,
-        mut transaction: WriteTransaction,
+        mut transaction: Transaction,
         in_log: &InLog,
         segments: &mut SegmentChanges,
-    ) -> Result<WriteTransaction, KvError> {
+    ) -> Result<Transaction, KvError> {
         let mut versions = layer.versions().iter().peekable();
         while versions.peek().is_some() {
             self.write_some_versions(layer, &transaction, &mut versions, in_log, segments)?;
@@ -224,15 +219,15 @@ impl<'m> MemoryWriter<'m> {
     fn write_some_versions<'l>(
         &mut self,
         layer: &Memtable,
-        transaction: &WriteTransaction,
+        transaction: &Transaction,
         versions: &mut impl Iterator<Item = &'l ListedVersion>,
         in_log: &InLog,
         segments: &mut SegmentChanges,
     ) -> Result<(), KvError> {
-        let mut revisions = open_table(transaction, Table::Revisions)?;
-        let mut large_values = open_table(transaction, Table::Values)?;
+        let mut revisions = transaction.table(Table::Revisions)?;
+        let mut large_values = transaction.table(Table::Values)?;
         let mut values = ValueWriter::new(&mut large_values, in_log, segments)?;
-        let mut end = revisions.upper_bound_mut(Bound::<&[u8]>::Unbounded).map_err(storage("writing to"))?;
+        let mut end = revisions.end()?;
         let (mut appended, mut key, mut row) = (0, Vec::new(), Vec::new());
         while appended + values.written() < PART_BYTES
             && let Some(version) = versions.next()
@@ -247,19 +242,19 @@ impl<'m> MemoryWriter<'m> {
             appended += row.len() as u64;
             self.pace.step(1);
         }
-        end.close().map_err(storage("writing to"))?;
+        end.close()?;
         self.written.bytes += values.close()? as i64;
         Ok(())
     }
 
     /// Writes the rows of all tables without history.
-    fn write_rows(&mut self, transaction: &WriteTransaction) -> Result<(), KvError> {
+    fn write_rows(&mut self, transaction: &Transaction) -> Result<(), KvError> {
         for table in Table::ALL {
             let rows = self.memtable.rows(table);
             if rows.is_empty() {
                 continue; // opening the table would write its root again
             }
-            let mut target = open_table(transaction, table)?;
+            let mut target = transaction.table(table)?;
             for (key, row) in rows {
                 self.written.replace(&mut target, key, row.as_deref())?;
             }
@@ -269,20 +264,19 @@ impl<'m> MemoryWriter<'m> {
 }
 
 /// Decides what this checkpoint does with heads.
-fn plan(transaction: &WriteTransaction, memtable: &Memtable) -> Result<pending::Plan, KvError> {
-    let keys = open_table(transaction, Table::Keys)?;
+fn plan(transaction: &Transaction, memtable: &Memtable) -> Result<pending::Plan, KvError> {
+    let keys = transaction.table(Table::Keys)?;
     Ok(pending::Plan::new(keys.len().map_err(storage("reading"))?, memtable.keys() as u64))
 }
 
 /// Commits a part of a checkpoint, which becomes durable with the last one, and begins the next part.
-pub(super) fn commit_part(file: &File, part: WriteTransaction) -> Result<WriteTransaction, KvError> {
+pub(super) fn commit_part(file: &File, part: Transaction) -> Result<Transaction, KvError> {
     end_part(part)?;
     file.begin()
 }
 
-fn end_part(mut part: WriteTransaction) -> Result<(), KvError> {
-    part.set_durability(Durability::None).expect("no savepoint is made, and one process has the file");
-    part.commit().map_err(storage("committing part of a checkpoint to"))
+fn end_part(part: Transaction) -> Result<(), KvError> {
+    part.commit_part("committing part of a checkpoint to")
 }
 
 /// What was written.
@@ -298,13 +292,13 @@ impl Written {
     /// Writes the fences that changed.
     pub(super) fn fences(
         &mut self,
-        transaction: &WriteTransaction,
+        transaction: &Transaction,
         mut fences: Vec<(Box<[u8]>, Option<u32>)>,
     ) -> Result<(), KvError> {
         if fences.is_empty() {
             return Ok(());
         }
-        let mut table = open_table(transaction, Table::Fences)?;
+        let mut table = transaction.table(Table::Fences)?;
         fences.sort_unstable(); // in the order of the table; for a fence that was removed and added, the count is last
         for (fence, live) in fences {
             self.replace(&mut table, &fence, live.map(u32::to_be_bytes).as_ref().map(|row| &row[..]))?;
@@ -326,7 +320,7 @@ impl Written {
 
     /// Writes a new row after the last one.
     pub(super) fn append(&mut self, cursor: &mut RowCursor<'_>, key: &[u8], row: &[u8]) -> Result<(), KvError> {
-        cursor.insert_before(key, row).map_err(storage("writing to"))?;
+        cursor.insert(key, row).map_err(storage("writing to"))?;
         self.note(key.len() + row.len(), 0);
         Ok(())
     }

@@ -26,6 +26,18 @@ fn checkpoint(machine: &mut StoreMachine) -> Option<Done> {
     Some(job().unwrap())
 }
 
+/// Takes all steps of a defragmentation. True if the new file has been installed.
+fn defragment(machine: &mut StoreMachine) -> bool {
+    machine.link.shrink_wanted.store(true, Relaxed);
+    let mut is_installed = false;
+    while machine.wants_checkpoint() {
+        let done = checkpoint(machine).unwrap();
+        is_installed = matches!(done.shrinking, Some(Shrinking::Installed));
+        machine.finish_checkpoint(done).unwrap();
+    }
+    is_installed
+}
+
 fn checkpoint_job(machine: &mut StoreMachine) -> CheckpointJob<Done> {
     let (index, term) = machine.kv.applied();
     machine.begin_checkpoint(LogPosition { term: Term(term), index: Index(index) }, &Arc::default(), &|_| None).unwrap()
@@ -177,7 +189,7 @@ fn a_checkpoint_is_wanted_for_each_of_three_reasons() {
     machine.tick(at(10), false);
     assert!(machine.wants_checkpoint() && answer.try_recv().is_err());
     let done = checkpoint(&mut machine).unwrap();
-    assert!(!done.rewritten && checkpoint(&mut machine).is_none(), "one at a time");
+    assert!(done.shrinking.is_none() && checkpoint(&mut machine).is_none(), "one at a time");
     machine.finish_checkpoint(done).unwrap();
     assert!(checkpoint(&mut machine).is_none(), "nothing was applied since");
     assert_eq!(answer.try_recv().unwrap().applied(), (20, 1));
@@ -188,12 +200,7 @@ fn a_checkpoint_is_wanted_for_each_of_three_reasons() {
     );
 
     // The file is to become smaller.
-    machine.link.shrink_wanted.store(true, Relaxed);
-    assert!(machine.wants_checkpoint());
-    let done = checkpoint(&mut machine).unwrap();
-    assert!(done.rewritten && !machine.link.shrink_wanted.load(Relaxed));
-    machine.finish_checkpoint(done).unwrap();
-    assert!(!machine.wants_checkpoint());
+    assert!(defragment(&mut machine));
 
     // Compacted data is still in the file. That is looked at once a second.
     machine.tick(at(1_100), false);
@@ -276,19 +283,13 @@ fn a_smaller_file_that_has_no_room_leaves_the_old_one() {
     let Member { mut machine, disk, _dir } = member(1);
     fill(&mut machine);
     let size = machine.kv.reader().file_bytes();
-    machine.link.shrink_wanted.store(true, Relaxed);
     disk.full(Some(100_000));
-    let done = checkpoint(&mut machine).unwrap();
-    assert!(!done.rewritten);
+    assert!(!defragment(&mut machine));
     disk.full(None);
-    machine.finish_checkpoint(done).unwrap();
     assert_eq!(disk.list(std::path::Path::new("/state")).unwrap(), ["state.redb"], "the unfinished file is gone");
-    machine.link.shrink_wanted.store(true, Relaxed);
     assert_eq!(machine.kv.reader().file_bytes(), size);
     machine.apply(vec![entry(3_001, &put("k", "v"))]).unwrap();
-    let done = checkpoint(&mut machine).unwrap();
-    assert!(done.rewritten, "there is room now");
-    machine.finish_checkpoint(done).unwrap();
+    assert!(defragment(&mut machine), "there is room now");
     machine.apply(vec![entry(3_002, &put("k", "v"))]).unwrap();
     machine.link.shrink_wanted.store(true, Relaxed);
     disk.fail_syncs(true);
@@ -297,18 +298,72 @@ fn a_smaller_file_that_has_no_room_leaves_the_old_one() {
 }
 
 #[test]
-fn a_smaller_file_of_a_state_that_was_replaced_is_not_used() {
-    let Member { mut machine, disk, _dir } = member(1);
+fn commands_are_saved_between_the_steps_of_a_defragmentation() {
+    let Member { mut machine, _dir, .. } = member(1);
     fill(&mut machine);
     machine.link.shrink_wanted.store(true, Relaxed);
-    let position = LogPosition { term: Term(1), index: Index(3_000) };
-    let job = machine.begin_checkpoint(position, &Arc::default(), &|_| None).unwrap();
+    let mut index = 3_000;
+    while machine.wants_checkpoint() {
+        index += 1;
+        machine.apply(vec![entry(index, &put("k", &index.to_string()))]).unwrap();
+        let hash = machine.kv.reader().hash().unwrap();
+        let done = checkpoint(&mut machine).unwrap();
+        machine.finish_checkpoint(done).unwrap();
+        assert_eq!((machine.kv.checkpointed().0, machine.kv.reader().hash().unwrap()), (index, hash));
+    }
+    assert!(index > 3_002, "it has taken several steps");
+}
+
+#[test]
+fn a_request_during_a_defragmentation_gets_another_one() {
+    let Member { mut machine, _dir, .. } = member(1);
+    fill(&mut machine);
+    machine.link.shrink_wanted.store(true, Relaxed);
+    let first = checkpoint(&mut machine).unwrap();
+    machine.finish_checkpoint(first).unwrap();
+    machine.link.shrink_wanted.store(true, Relaxed);
+    let mut installed = 0;
+    while machine.is_shrinking() {
+        let done = checkpoint(&mut machine).unwrap();
+        installed += u32::from(matches!(done.shrinking, Some(Shrinking::Installed)));
+        machine.finish_checkpoint(done).unwrap();
+    }
+    assert_eq!(installed, 2);
+}
+
+#[test]
+fn a_smaller_file_of_a_state_that_was_replaced_is_not_used() {
+    for steps_before in 0.. {
+        let Member { mut machine, disk, _dir } = member(1);
+        fill(&mut machine);
+        machine.link.shrink_wanted.store(true, Relaxed);
+        for _ in 0..steps_before {
+            let done = checkpoint(&mut machine).unwrap();
+            machine.finish_checkpoint(done).unwrap();
+        }
+        let job = checkpoint_job(&mut machine);
+        machine.lose_state().unwrap();
+        let Err(error) = job() else { continue };
+        assert!(error.damaged && error.reason.contains("the state file was replaced"), "{error:?}");
+        assert_eq!(machine.kv.applied().0, 0);
+        assert!(disk.exists(&machine.options.state.current()).unwrap());
+        machine.apply(vec![entry(1, &put("k", "v"))]).unwrap();
+        break;
+    }
+}
+
+#[test]
+fn a_defragmentation_starts_over_if_the_state_is_replaced_between_two_steps() {
+    let Member { mut machine, _dir, .. } = member(1);
+    fill(&mut machine);
+    machine.link.shrink_wanted.store(true, Relaxed);
+    let done = checkpoint(&mut machine).unwrap();
+    machine.finish_checkpoint(done).unwrap();
     machine.lose_state().unwrap();
-    let error = job().unwrap_err();
-    assert!(error.damaged && error.reason.contains("the state file was replaced"), "{error:?}");
-    assert_eq!(machine.kv.applied().0, 0);
-    assert!(disk.exists(&machine.options.state.current()).unwrap());
     machine.apply(vec![entry(1, &put("k", "v"))]).unwrap();
+    let hash = machine.kv.reader().hash().unwrap();
+    assert!(defragment(&mut machine));
+    assert_eq!(machine.kv.reader().hash().unwrap(), hash);
 }
 
 #[test]
@@ -367,9 +422,7 @@ fn an_installed_snapshot_takes_effect_everywhere() {
     assert!(*members.borrow() > 0 && machine.checkpointed().position == meta.position);
     assert!(!machine.link.stateless.load(Relaxed));
     machine.apply(vec![entry(3_001, &put("k", "v"))]).unwrap();
-    machine.link.shrink_wanted.store(true, Relaxed);
-    let done = checkpoint(&mut machine).unwrap();
-    assert!(done.rewritten, "it is a state like any other");
+    assert!(defragment(&mut machine), "it is a state like any other");
 }
 
 #[test]

@@ -249,7 +249,8 @@ impl TenantMachine {
             let has_duties = open.has_duties(&self.slot);
             // Only an open tenant lowers its NOSPACE alarm.
             let has_stale_alarm = shared.session.as_ref().is_some_and(|session| can_lower_alarm(&session.store));
-            if is_in_use || is_needed || has_stale_alarm || leads && has_duties || open.machine.has_to_sweep() {
+            let has_file_work = open.machine.has_to_sweep() || open.machine.is_shrinking();
+            if is_in_use || is_needed || has_stale_alarm || leads && has_duties || has_file_work {
                 shared.keep_until = now + OPEN_MIN;
             } else if shared.keep_until > open.turn_to_close {
                 // If memory is short, that time is zero, and needs no turn.
