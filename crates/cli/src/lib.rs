@@ -30,6 +30,7 @@ pub mod process;
 pub mod progress;
 pub mod settings;
 pub mod spool;
+pub mod steady;
 pub mod units;
 pub mod url;
 pub mod version;

@@ -7,6 +7,7 @@ use std::path::Path;
 use kontiki_api::rpc::SnapshotRequest;
 use kontiki_cli::Failure;
 use kontiki_cli::progress::Progress;
+use kontiki_cli::steady::Steady;
 use kontiki_etcd_client::Context;
 use kontiki_etcd_files::Error as FileError;
 use kontiki_store::recovery::extract_tenant;
@@ -16,8 +17,8 @@ use tempfile::TempDir;
 use crate::etcd::Error;
 
 /// Writes to a temporary file in `dir`.
-pub fn append(mut file: &File, bytes: &[u8], dir: &Path) -> Result<(), Error> {
-    Ok(file.write_all(bytes).map_err(FileError::io("write a temporary file in", dir))?)
+pub fn append(file: &File, bytes: &[u8], dir: &Path) -> Result<(), Error> {
+    Ok(Steady(file).write_all(bytes).map_err(FileError::io("write a temporary file in", dir))?)
 }
 
 /// Says if a snapshot leaves out tenants.

@@ -7,7 +7,8 @@ use kontiki_etcd_files::Error as FileError;
 use kontiki_kv::{Kv, KvError, Options, SnapshotSink};
 use kontiki_store::{SnapshotError, SnapshotFile, SnapshotHeader};
 
-use crate::etcd::{Error, backend, temporary_file};
+use crate::etcd::scratch::Scratch;
+use crate::etcd::{Error, temporary_file};
 
 /// The state of a snapshot file. It is kept in `dir`.
 pub fn unpack(path: &Path, dir: &Path) -> Result<(Kv, SnapshotHeader), Error> {
@@ -15,7 +16,7 @@ pub fn unpack(path: &Path, dir: &Path) -> Result<(Kv, SnapshotHeader), Error> {
     let snapshot = SnapshotFile::open(path, true, &mut |bytes| progress.advance(bytes))?;
     let file = temporary_file(dir)?;
     let same = file.try_clone().map_err(FileError::io("use a temporary file in", dir))?;
-    let mut sink = SnapshotSink::create(backend(same, dir)?, 0)?;
+    let mut sink = SnapshotSink::create(Scratch::new(same), 0)?;
     snapshot.pieces(&mut |offset, piece| {
         progress.advance(piece.len() as u64);
         sink.write(&piece).map_err(|source| match source {
@@ -26,5 +27,5 @@ pub fn unpack(path: &Path, dir: &Path) -> Result<(Kv, SnapshotHeader), Error> {
         })
     })?;
     sink.finish()?;
-    Ok((Kv::open(backend(file, dir)?, Options::default())?, *snapshot.header()))
+    Ok((Kv::open(Scratch::new(file), Options::default())?, *snapshot.header()))
 }

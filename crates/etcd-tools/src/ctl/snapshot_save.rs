@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use kontiki_cli::Failure;
 use kontiki_cli::file_kinds::{is_live_data, is_ranges_backup, start};
 use kontiki_cli::pipes::open_stream;
+use kontiki_cli::steady::Steady;
 use kontiki_store::{HistoryId, SnapshotHeader};
 use kontiki_world::data_dir::directory_of;
 use sha2::{Digest, Sha256};
@@ -76,7 +77,7 @@ impl Saving {
 
     /// Adds bytes that have arrived.
     pub fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {
-        self.file.write_all(bytes).map_err(|error| failed("write", &self.part, &error))?;
+        Steady(&self.file).write_all(bytes).map_err(|error| failed("write", &self.part, &error))?;
         self.bytes += bytes.len() as u64;
         self.last.extend_from_slice(bytes);
         let before = self.last.len().saturating_sub(DIGEST_BYTES);

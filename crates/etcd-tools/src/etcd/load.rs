@@ -13,7 +13,8 @@ use kontiki_kv::{
 };
 use prost::Message;
 
-use super::{Error, backend, temporary_file};
+use super::scratch::Scratch;
+use super::{Error, temporary_file};
 
 /// What `snapshot status` shows of a database.
 #[derive(Debug)]
@@ -59,7 +60,7 @@ pub fn load(database: &Database, meta: &Meta, near: &Path) -> Result<Loader, Err
         LoadError::Storage(error) => Error::State(error),
         impossible => database.damaged(impossible).into(),
     };
-    let file = backend(temporary_file(near)?, near)?;
+    let file = Scratch::new(temporary_file(near)?);
     let mut loader = Loader::create(file, meta.compacted, &leases(database)?, &accounts(database)?).map_err(failed)?;
     let progress = Progress::of_bytes("reading", database.bytes());
     database.rows(schema::KEYS, |key, row| {

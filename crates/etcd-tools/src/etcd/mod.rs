@@ -5,11 +5,11 @@
 pub mod load;
 pub mod replay;
 pub mod save;
+pub mod scratch;
 
 use std::path::Path;
 
 use kontiki_etcd_files::Error as FileError;
-use redb::backends::FileBackend;
 
 use kontiki_cli::Failure;
 use kontiki_cli::spool::SpoolFile;
@@ -44,10 +44,4 @@ pub fn temporary_file(near: &Path) -> Result<std::fs::File, Error> {
 pub fn spool_file(near: &Path) -> Result<SpoolFile, Error> {
     let dir = kontiki_cli::pipes::existing_dir(near);
     Ok(SpoolFile::create_in(dir).map_err(FileError::io("create a temporary file in", dir))?)
-}
-
-/// A file as the place for a state.
-pub fn backend(file: std::fs::File, near: &Path) -> Result<FileBackend, Error> {
-    Ok(FileBackend::new(file)
-        .map_err(|error| FileError::io("use a temporary file in", near)(std::io::Error::other(error)))?)
 }

@@ -11,6 +11,7 @@ use kontiki_cli::Failure;
 use kontiki_cli::file_kinds::{is_live_data, is_snapshot};
 use kontiki_cli::pipes::open_stream;
 use kontiki_cli::progress::Progress;
+use kontiki_cli::steady::Steady;
 use kontiki_shards::backup::Captured;
 use kontiki_shards::{Placement, Response};
 use kontiki_txn::Timestamp;
@@ -162,7 +163,7 @@ async fn copy(
     let estimate = cluster.status.stores.iter().map(|store| store.load.bytes).sum::<u64>();
     let copies = captured.ranges[0].1.descriptor.voters.len().max(1) as u64;
     let progress = Progress::of_bytes("Saving", estimate / copies);
-    let mut writer = Writer::begin(BufWriter::new(file), head).map_err(&failed)?;
+    let mut writer = Writer::begin(BufWriter::new(Steady(file)), head).map_err(&failed)?;
     let mut pages = captured.rows();
     while let Some(rows) = pages.try_next().await.map_err(crate::ranges::cluster::failed)? {
         writer.rows(&rows).map_err(&failed)?;
