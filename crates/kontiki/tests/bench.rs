@@ -215,7 +215,7 @@ async fn the_kubernetes_load_writes_what_it_reports_and_spares_the_history_of_ot
     };
     assert_eq!(["errors", "missing_events", "not_sent"].map(figure), [0; 3], "{ran}");
     // Twelve heartbeats, a status, and one pod with its five events.
-    assert_eq!(figure("writes"), 12 + 1 + 11);
+    assert_eq!(figure("writes"), 12 + 1 + 12);
     assert_eq!(keys(&cluster).await, figure("objects") + 5 + 1);
     let compactions = revision(&cluster).await - before - 30 - figure("writes");
     assert!(figure("compactions") > 0 && (0..=1).contains(&(compactions - figure("compactions"))), "{ran}");

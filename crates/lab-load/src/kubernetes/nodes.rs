@@ -17,8 +17,11 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
 const HEARTBEATS_PER_STATUS: u32 = 30;
 /// 100,000 nodes replace 500 pods per second.
 const REPLACEMENT_INTERVAL: Duration = Duration::from_secs(200);
-/// A pod is marked as terminating and deleted. Its successor is created, bound to the node, and reports its status twice.
-const POD_WRITES: [Write; 6] = [Write::Put, Write::Delete, Write::Put, Write::Put, Write::Put, Write::Put];
+/// A pod is marked as terminating, its grace period is ended, and it is deleted. Its successor is created, bound to the node, and
+/// reports its status twice.
+const POD_WRITES: [Write; 7] = [Write::Put, Write::Put, Write::Delete, Write::Put, Write::Put, Write::Put, Write::Put];
+/// The first two stem from DELETE requests, which read the pod. For the others, the API server uses its watch cache.
+const POD_WRITES_AFTER_A_READ: usize = 2;
 /// Killing, Scheduled, Pulled, Created and Started.
 const EVENTS_PER_REPLACEMENT: u32 = 5;
 
@@ -86,7 +89,10 @@ impl Node {
         for round in 0.. {
             let Some(mut due) = schedule.wait(&storage).await else { return };
             let pod = round % PODS_PER_NODE;
-            for write in POD_WRITES {
+            for (number, write) in POD_WRITES.into_iter().enumerate() {
+                if number < POD_WRITES_AFTER_A_READ {
+                    storage.read(self.object(Resource::Pods, pod)).await;
+                }
                 storage.write(self.object(Resource::Pods, pod), write, &mut revisions[pod as usize], due).await;
                 due = Instant::now();
             }

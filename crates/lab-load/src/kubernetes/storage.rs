@@ -77,6 +77,14 @@ impl Storage {
         Ok(response.map_err(|_| Status::deadline_exceeded("no response within --command-timeout"))??.into_inner())
     }
 
+    /// Reads an object, linearizably.
+    pub async fn read(&self, object: Object) {
+        let request = RangeRequest { key: self.objects.key(object), ..Default::default() };
+        if let Err(status) = Box::pin(self.call(self.connection(object.node).kv().range(request))).await {
+            self.count_error("read an object", &status);
+        }
+    }
+
     /// Writes an object that was due at this time, and counts the result. `revision` is the key's, before and after.
     pub async fn write(&self, object: Object, write: Write, revision: &mut i64, due: Instant) {
         // Most tasks are idle, and would otherwise take the memory of a call.
