@@ -41,6 +41,9 @@ check_script_lints() {
     # PyYAML has no type annotations.
     "$venv/bin/mypy" --strict --disable-error-code import-untyped --cache-dir "$venv/cache" packaging/checks/{rendered,settings}.py
 
+    gofmt -d clients/go/cloud
+    CGO_ENABLED=0 go vet -C clients/go ./cloud
+
     need shellcheck shellcheck
     git grep --untracked -zlE '^#!/.*sh$|^# shellcheck shell=' -- .ci crates/tls/tests/openssl fuzz packaging \
         clients/migration clients/tikv clients/{upgrade,upgrade-stores,backups.sh,tenants-kubernetes.sh,etcd-files.sh,standby-faults.sh} |

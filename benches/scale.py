@@ -12,6 +12,7 @@ import shutil
 import subprocess
 import time
 from collections.abc import Callable
+from pathlib import Path
 
 from cluster import Cluster, kontiki
 from standby import TIME_LIMIT_SECONDS, Follower, running
@@ -39,6 +40,12 @@ def compaction(cluster: Cluster, member: int) -> None:
 
 def defragmentation(cluster: Cluster, member: int) -> None:
     cluster.run("ctl defrag", [member])
+    # The command returns at once, and only the log tells when the work is done.
+    log = Path(cluster.dir, f"m{member}.log")
+    while "rewrote the state file" not in (text := log.read_text()):
+        if "could not shrink" in text or cluster.procs[member].poll() is not None:
+            raise SystemExit(f"the defragmentation has failed:\n{text[-1000:]}")
+        time.sleep(0.2)
 
 
 def backup(cluster: Cluster, member: int) -> None:
@@ -63,8 +70,8 @@ def restore(cluster: Cluster) -> float:
     began = time.monotonic()
     place = ["--from", f"{cluster.dir}/backups", "--data-dir", cluster.data_dir(0)]
     peer = cluster.advertised(0)
-    member = ["--name=m0", f"--initial-cluster=m0={peer}", f"--initial-advertise-peer-urls={peer}"]
-    subprocess.run([kontiki(), "backup", "restore", *place, *member], check=True, stdout=subprocess.DEVNULL)
+    identity = ["--name=m0", f"--initial-cluster=m0={peer}", f"--initial-advertise-peer-urls={peer}"]
+    subprocess.run([kontiki(), "backup", "restore", *place, *identity], check=True, stdout=subprocess.DEVNULL)
     cluster.start(0)
     cluster.healthy(0)
     return time.monotonic() - began
@@ -90,6 +97,7 @@ def measure_online(cluster: Cluster, part: str, rate: int) -> str:
         began = time.monotonic()
         ONLINE[part](cluster, member)
         seconds = time.monotonic() - began
+        time.sleep(5)  # the file system may still be freeing what was replaced
     if stops_member and member == leader:
         return f"| {part} | {seconds:.1f} | | |"
     failed = f", and {figures['errors_or_missing']:.0f} failed" if figures["errors_or_missing"] else ""
