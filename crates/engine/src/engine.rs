@@ -32,7 +32,6 @@ use std::time::Duration;
 use kontiki_log::Log;
 use kontiki_raft::{Configuration, Decision, GroupId, Input, Node, NodeId};
 
-use crate::disk::pacing::Pacing;
 use crate::disk::room::Room;
 use crate::disk::scrubbing::Scrubbing;
 use crate::disk::stall::Stall;
@@ -47,6 +46,7 @@ use crate::level::link::LevelLink;
 use crate::log_access::LogAccess;
 use crate::machine::StateMachine;
 use crate::outbox::Outbox;
+use crate::pacing::Pacing;
 use crate::quiescence::Quiescence;
 use crate::repair::Repair;
 use crate::settings::Settings;

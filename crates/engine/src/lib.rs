@@ -140,6 +140,7 @@ mod machine;
 mod not_taken;
 mod orders;
 mod outbox;
+mod pacing;
 mod quiescence;
 mod repair;
 mod replica;

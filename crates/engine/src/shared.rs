@@ -8,11 +8,11 @@ use kontiki_log::Log;
 use kontiki_raft::{Configuration, Effect, GroupId, NodeId, Settings as RaftSettings};
 use kontiki_transport::Frame;
 
-use crate::disk::pacing::Pacing;
 use crate::disk::room::Room;
 use crate::disk::stall::Stall;
 use crate::forwarded::{Binders, Header};
 use crate::log_access::LogAccess;
+use crate::pacing::Pacing;
 use crate::settings::Settings;
 use crate::transfer::PartJob;
 

@@ -3,7 +3,7 @@
 //! A worker gets whole groups, and does the routine work: messages, ticks, proposals, reads and applying entries. It stops
 //! serving a group at anything that needs the rest of the engine, such as a snapshot, an unknown lineage or corruption.
 //! The turn then continues with that group itself. Results are merged in a fixed order, so the messages and the log do
-//! not depend on which worker was faster. Only the [allowance](crate::disk::pacing) for old entries goes to whoever asks first.
+//! not depend on which worker was faster. Only the [allowance](crate::pacing) for old entries goes to whoever asks first.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, mpsc};

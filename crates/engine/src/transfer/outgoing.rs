@@ -8,9 +8,9 @@ use bytes::Bytes;
 use kontiki_raft::{GroupId, SnapshotMeta};
 use kontiki_transport::Frame;
 
-use crate::disk::pacing::Allowance;
 use crate::error::EngineError;
 use crate::machine::SnapshotSource;
+use crate::pacing::Allowance;
 use crate::settings::Settings;
 use crate::transfer::reader::Reader;
 use crate::transfer::{HOLDS_ALL, PartJob};

@@ -21,9 +21,9 @@ use crate::planted::{bug, planted};
 use crate::table::Table;
 
 /// The most bytes of the rest that one step copies. Commands collect in memory meanwhile.
-const STEP_BYTES_MAX: u64 = 64 << 20;
+const STEP_BYTES_MAX: u64 = if cfg!(test) { 1_000 } else { 64 << 20 };
 /// A small state takes this many steps too, so that tests and simulations take the path of a large one.
-const STEPS_MIN: u64 = if cfg!(test) { 40 } else { 4 };
+const STEPS_MIN: u64 = 4;
 /// The new file commits after about this many bytes of pages, which limits its memory.
 const PART_BYTES: u64 = if cfg!(test) { 10_000 } else { 4 << 20 };
 /// What a span costs at least.
