@@ -104,6 +104,7 @@ pub struct StoreMachine {
     generation: StateGeneration,
     /// The smaller copy of the state file, between two of its steps.
     rewrite: Option<Box<Rewrite>>,
+    /// Unlike `rewrite`, this also holds while a step runs, and after the state was lost.
     has_begun_shrinking: bool,
     /// The revision that clients had seen when the state was lost. They keep the old state until the new one has
     /// reached it.

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use kontiki_sync::Mutex;
 
-/// The best latency is that of this window and the previous one, so that it follows a disk that has become slower for good.
+/// The best latency is that of this window and the previous one, so that it follows a disk that has become permanently slower.
 const WINDOW: Duration = Duration::from_secs(30);
 /// A write into a new part of a file also waits for the file system's journal.
 const BEST_LATENCIES_ALLOWED: u32 = 3;

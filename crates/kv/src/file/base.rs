@@ -113,7 +113,8 @@ impl File {
             .create_with_backend(Handle(Arc::clone(&sealed)))
             .map_err(opening)?;
         let (kept, recent, settled) = (KeptSegments::none(), RecentValues::default(), Mutex::default());
-        let (positions, changed) = (LogPositions::default(), Mutex::default());
+        let positions = LogPositions::default();
+        let changed = Mutex::default();
         Ok(File { database, sealed, kept, recent, positions, cache_bytes, settled, changed })
     }
 

@@ -51,7 +51,8 @@ pub(crate) fn sweep(
     segments: &mut SegmentChanges,
     has_pending: bool,
 ) -> Result<Swept, KvError> {
-    let (mut revisions, mut value_rows) = (transaction.table(Table::Revisions)?, transaction.table(Table::Values)?);
+    let mut revisions = transaction.table(Table::Revisions)?;
+    let mut value_rows = transaction.table(Table::Values)?;
     let mut heads = HeadTables::open(transaction, has_pending, false)?;
     let (mut bytes, mut done, mut next) = (0, 0, (from, 0));
     loop {

@@ -490,7 +490,8 @@ mod tests {
     #[test]
     fn a_state_that_cannot_grow_takes_the_space_of_a_smaller_copy() {
         let (disk, dir) = state_dir();
-        let (file, copy) = (dir.open_current().unwrap(), dir.create_smaller().unwrap());
+        let file = dir.open_current().unwrap();
+        let copy = dir.create_smaller().unwrap();
         copy.write(0, &[1; 8_192]).unwrap();
         disk.full(Some(0));
         std::thread::scope(|scope| {
