@@ -50,6 +50,7 @@ struct State {
     fatal_removal: Option<PathBuf>,
     /// The power has failed, and [`SimDisk::crash`] has not been called since.
     power_failed: bool,
+    background_share: f64,
 }
 
 #[derive(Debug, Default)]
@@ -86,6 +87,7 @@ impl SimDisk {
             changes_left: None,
             fatal_removal: None,
             power_failed: false,
+            background_share: 1.0,
         };
         SimDisk { state: Arc::new(Mutex::new(state)) }
     }
@@ -147,6 +149,11 @@ impl SimDisk {
     /// successful sync does not help, as on Linux.
     pub fn fail_syncs(&self, fail: bool) {
         self.state.lock().syncs_fail = fail;
+    }
+
+    /// Sets [`Disk::background_share`], as if the log's writes were slow. Work that yields to the log then really sleeps.
+    pub fn congest(&self, share: f64) {
+        self.state.lock().background_share = share;
     }
 
     /// Lets one sync fail after this many successful ones (`None` for no failure). The data that it should have made
@@ -241,6 +248,10 @@ impl Change {
 }
 
 impl Disk for SimDisk {
+    fn background_share(&self) -> f64 {
+        self.state.lock().background_share
+    }
+
     fn lock(&self, dir: &Path) -> io::Result<DirectoryLock> {
         Ok(DirectoryLock::unshared(dir))
     }

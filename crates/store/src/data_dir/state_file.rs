@@ -548,6 +548,18 @@ mod tests {
     }
 
     #[test]
+    fn a_slow_log_makes_the_syncs_smaller() {
+        let (disk, dir) = state_dir();
+        let file = dir.open_current().unwrap();
+        disk.congest(0.5);
+        let before = disk.syncs();
+        for block in 0..64 {
+            file.write(block << 16, &[7; 1 << 16]).unwrap();
+        }
+        assert_eq!(disk.syncs() - before, 8);
+    }
+
+    #[test]
     fn a_damaged_state_makes_room_for_an_empty_one() {
         let (disk, dir) = state_dir();
         for round in 1..3 {

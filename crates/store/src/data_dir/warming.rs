@@ -74,6 +74,18 @@ mod tests {
     use super::*;
 
     #[test]
+    fn warming_pauses_while_the_log_is_slow() {
+        let disk = SimDisk::new(1);
+        let files = [PathBuf::from("/state/state.redb")];
+        disk.create_dir_all(Path::new("/state")).unwrap();
+        disk.open(&files[0], OpenMode::New).unwrap().write_all_at(&vec![7; READ_BYTES], 0).unwrap();
+        disk.congest(0.01);
+        let began = std::time::Instant::now();
+        warm(&disk, &files, u64::MAX, &|| false);
+        assert!(began.elapsed().as_millis() >= 190, "99 times the 2 ms that 256 KiB are worth");
+    }
+
+    #[test]
     fn the_state_file_and_the_newest_segments_are_read_first_within_the_budget() {
         let (disk, dir) = (SimDisk::new(1), Path::new("/state"));
         let state = StateDir::open(Arc::new(disk.clone()), dir, Arc::new(DirectoryLock::unshared(dir))).unwrap();

@@ -103,6 +103,18 @@ mod tests {
     }
 
     #[test]
+    fn work_rests_for_the_time_that_a_slow_log_does_not_share() {
+        let clock = Arc::new(TestClock::default());
+        let disk = SimDisk::new(1);
+        let dir = Path::new("/state");
+        let state = StateDir::open(Arc::new(disk.clone()), dir, Arc::new(DirectoryLock::unshared(dir))).unwrap();
+        let mut rests = Rests::new(clock.clone(), state);
+        disk.congest(0.25);
+        clock.0.lock().0 = Duration::from_millis(10);
+        assert_eq!(rests.due(), Duration::from_millis(30));
+    }
+
+    #[test]
     fn who_queued_rests_and_who_did_not_goes_on() {
         let (clock, dir) = (Arc::new(TestClock::default()), Path::new("/state"));
         let state = StateDir::open(Arc::new(SimDisk::new(1)), dir, Arc::new(DirectoryLock::unshared(dir))).unwrap();
