@@ -111,6 +111,8 @@ pub struct Link {
     pub stop_reason: watch::Sender<Option<StopReason>>,
     /// True if the next checkpoint should rewrite the state file, to make it as small as possible.
     pub shrink_wanted: AtomicBool,
+    /// The most bytes that were in use at a checkpoint since the file was rewritten. `u64::MAX` before the first rewrite.
+    pub peak_bytes: AtomicU64,
     /// True if the state could not be read at the start, and is not complete again. Readers see an empty or partial
     /// state.
     pub stateless: AtomicBool,
@@ -207,6 +209,7 @@ impl Link {
             levels: OnceLock::new(),
             stop_reason: watch::Sender::new(None),
             shrink_wanted: AtomicBool::new(false),
+            peak_bytes: AtomicU64::new(u64::MAX),
             stateless: AtomicBool::new(false),
             conflicts: Mutex::default(),
             isolated: AtomicBool::new(false),

@@ -358,6 +358,7 @@ impl StateMachine for StoreMachine {
         }
         self.lost = false;
         self.link.stateless.store(false, Relaxed);
+        self.link.peak_bytes.fetch_max(self.kv.reader().size().1, Relaxed);
         if let Some(shrinking) = done.shrinking {
             self.finish_shrinking_step(shrinking);
         }

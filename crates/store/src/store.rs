@@ -296,6 +296,12 @@ impl Store {
         self.0.link.shrink_wanted.store(true, Relaxed);
     }
 
+    /// False if the file has been [defragmented](Store::defragment), and less than an eighth of its data has been removed since.
+    #[must_use]
+    pub fn may_gain_from_defragmenting(&self) -> bool {
+        self.reader().size().1 < self.0.link.peak_bytes.load(Relaxed) / 8 * 7
+    }
+
     /// Checks that this member has a state that can be read without asking the leader.
     ///
     /// # Errors

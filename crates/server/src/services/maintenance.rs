@@ -61,8 +61,7 @@ pub(crate) fn status_with_duties(server: &Server) -> MemberStatus {
 /// compactions free is also reused without it. As in etcd, the response has no header.
 pub(crate) fn defragment(server: &Server) -> rpc::DefragmentResponse {
     // All tenants share one thread for this and for their checkpoints, so they may use it only if it gains something.
-    let (size, in_use) = server.store.reader().size();
-    if server.tenant.is_none() || size - in_use > size / 8 {
+    if server.tenant.is_none() || server.store.may_gain_from_defragmenting() {
         server.store.defragment();
     }
     rpc::DefragmentResponse { header: None }

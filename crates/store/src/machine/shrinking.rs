@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use kontiki_engine::MachineError;
-use kontiki_kv::{CheckpointDone, Rewrite};
+use kontiki_kv::{CheckpointDone, KvError, Rewrite};
 use kontiki_sync::Mutex;
 
 use crate::data_dir::StateDir;
@@ -14,6 +14,8 @@ use crate::machine::{StoreMachine, failure, kv_failure};
 
 /// How long a step may pause in all. The next checkpoint waits for it.
 pub const RESTS_MAX: Duration = Duration::from_millis(500);
+
+const NO_ROOM: &str = "the disk has no room for a second copy; free up space, and defragment again";
 
 /// Counts how often the state was replaced. If that happens while the file is being rewritten, the rewritten file must
 /// not be used.
@@ -79,6 +81,7 @@ impl Step {
                     return Err(MachineError { damaged: true, ..error });
                 }
                 tracing::warn!(
+                    path = %self.dir.current().display(),
                     error = error.reason,
                     "could not shrink the state file; continuing with the existing file"
                 );
@@ -110,16 +113,21 @@ impl Step {
             Some(rewrite) => rewrite,
             None => {
                 let target = self.dir.create_smaller().map_err(failure)?;
-                Box::new(Rewrite::begin(done, target, self.salt).map_err(kv_failure)?)
+                Box::new(Rewrite::begin(done, target, self.salt).map_err(copy_failure)?)
             }
         };
-        let is_complete = self.dir.has_smaller() && rewrite.advance(done, rest).map_err(kv_failure)?;
+        let is_complete = self.dir.has_smaller() && rewrite.advance(done, rest).map_err(copy_failure)?;
         let is_intact = if is_complete { self.dir.keep_smaller() } else { self.dir.has_smaller() };
         if !is_intact {
-            return Err(failure("the disk is full"));
+            return Err(failure(NO_ROOM));
         }
         Ok((rewrite, is_complete))
     }
+}
+
+/// The state's own message for a full disk advises a restart, which a copy does not need.
+fn copy_failure(error: KvError) -> MachineError {
+    if error.is_full() { failure(NO_ROOM) } else { kv_failure(error) }
 }
 
 impl StoreMachine {
@@ -151,7 +159,10 @@ impl StoreMachine {
             }
             Shrinking::Installed => {
                 self.scrub = Arc::new(Mutex::new(self.kv.scrub()));
-                tracing::info!(file_bytes = self.kv.reader().file_bytes(), "rewrote the state file");
+                let reader = self.kv.reader();
+                self.link.peak_bytes.store(reader.size().1, Relaxed);
+                let path = self.options.state.current();
+                tracing::info!(path = %path.display(), file_bytes = reader.file_bytes(), "rewrote the state file");
             }
             Shrinking::GivenUp => {}
         }

@@ -315,6 +315,20 @@ fn commands_are_saved_between_the_steps_of_a_defragmentation() {
 }
 
 #[test]
+fn the_peak_size_starts_again_with_each_rewritten_file() {
+    let Member { mut machine, _dir, .. } = member(1);
+    fill(&mut machine);
+    assert_eq!(machine.link.peak_bytes.load(Relaxed), u64::MAX);
+    assert!(defragment(&mut machine));
+    let rewritten = machine.kv.reader().size().1;
+    assert_eq!(machine.link.peak_bytes.load(Relaxed), rewritten);
+    machine.apply(vec![entry(3_001, &put("new", "v"))]).unwrap();
+    let done = checkpoint(&mut machine).unwrap();
+    machine.finish_checkpoint(done).unwrap();
+    assert!(machine.link.peak_bytes.load(Relaxed) > rewritten);
+}
+
+#[test]
 fn a_request_during_a_defragmentation_gets_another_one() {
     let Member { mut machine, _dir, .. } = member(1);
     fill(&mut machine);
@@ -364,6 +378,28 @@ fn a_defragmentation_starts_over_if_the_state_is_replaced_between_two_steps() {
     let hash = machine.kv.reader().hash().unwrap();
     assert!(defragment(&mut machine));
     assert_eq!(machine.kv.reader().hash().unwrap(), hash);
+}
+
+#[test]
+fn a_defragmentation_starts_over_if_a_snapshot_is_installed_between_two_steps() {
+    let Member { mut machine, _dir, .. } = member(1);
+    machine.apply(vec![entry(1, &put("replaced", "v"))]).unwrap();
+    machine.link.shrink_wanted.store(true, Relaxed);
+    let first = checkpoint(&mut machine).unwrap();
+    assert!(matches!(first.shrinking, Some(Shrinking::Continues(_))));
+    machine.finish_checkpoint(first).unwrap();
+
+    let mut sender = member(2).machine;
+    fill(&mut sender);
+    let (meta, mut source) = sender.snapshot().unwrap();
+    assert!(machine.receive_begin(&meta).unwrap());
+    while let Some(rows) = source.next_rows(1 << 20).unwrap() {
+        assert!(machine.receive_rows(&rows).unwrap());
+    }
+    assert!(machine.receive_end().unwrap());
+    machine.install(&meta).unwrap();
+    assert!(machine.is_shrinking() && defragment(&mut machine));
+    assert_eq!(machine.kv.reader().hash().unwrap(), sender.kv.reader().hash().unwrap());
 }
 
 #[test]
