@@ -15,6 +15,7 @@ use kontiki_tls::TlsFiles;
 use self::connections::ConnectionSettings;
 use self::identity::IdentitySettings;
 use self::memory::MemoryPlan;
+pub use self::memory::restart_if_memory_is_scarce;
 use self::tenants::TenantSettings;
 pub use self::tenants::port_range;
 use crate::discovery::Discovery;

@@ -70,7 +70,11 @@ pub fn server(words: &[String]) -> ExitCode {
         Ok(Asked::HelpAll) => print(flags::help::help_all().as_bytes()),
         Ok(Asked::Version) => print(version::text().as_bytes()),
         Ok(Asked::Check) => config::check::run(words, &flags::environment()),
-        Ok(Asked::Serve) | Err(_) => server::run(words), // which also reports the error
+        Ok(Asked::Serve) => {
+            config::restart_if_memory_is_scarce();
+            server::run(words)
+        }
+        Err(_) => server::run(words), // which reports the error
     }
 }
 

@@ -1,5 +1,8 @@
 //! Divides the memory that a member can use. With 2 GiB or more, its storage has its usual sizes.
 
+use std::os::unix::process::CommandExt as _;
+use std::process::Command;
+
 use kontiki_cli::MemoryLimit;
 use kontiki_store::Tuning;
 
@@ -7,6 +10,28 @@ use kontiki_store::Tuning;
 const AMPLE_BYTES: u64 = 2 << 30;
 /// No buffer shrinks below its size at this limit, because large entries and checkpoints must still fit.
 const SMALLEST_BYTES: u64 = 512 << 20;
+
+/// The allocator keeps freed memory for this many milliseconds. Its default is a second, in which several flooding tenants free
+/// more than a small container can spare. So they do in 25 ms.
+const PURGE_DELAY: &str = "MIMALLOC_PURGE_DELAY";
+/// From this limit on, there is room for what the allocator keeps.
+const DELAYED_PURGE_BYTES_MIN: u64 = 1 << 30;
+
+/// In a small container, replaces this process with the same command, whose allocator returns freed memory at once. The allocator
+/// reads its options only at the start. Call this before anything is read, because the configuration may come from a pipe.
+pub fn restart_if_memory_is_scarce() {
+    let is_scarce = MemoryLimit::current().is_some_and(|limit| limit.bytes() < DELAYED_PURGE_BYTES_MIN);
+    if !is_scarce || std::env::var_os(PURGE_DELAY).is_some() {
+        return;
+    }
+    let mut words = std::env::args_os();
+    let name = words.next().unwrap_or_default();
+    let failed = match std::env::current_exe() {
+        Ok(program) => Command::new(program).arg0(name).args(words).env(PURGE_DELAY, "0").exec(),
+        Err(error) => error,
+    };
+    eprintln!("WARNING: cannot restart with {PURGE_DELAY}=0: {failed}. Set that environment variable yourself");
+}
 
 /// The parts of a member's memory that no flag sets.
 #[derive(Clone, Copy, Debug)]

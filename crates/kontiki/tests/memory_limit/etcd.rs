@@ -109,10 +109,6 @@ async fn flood(tenants: &[&str]) {
     let containers = [(); 3].map(|()| Container::new());
     let mut cluster = Cluster::prepare(3, &["--heartbeat-interval=300", "--election-timeout=3000"]);
     for (index, container) in containers.iter().enumerate() {
-        if tenants.len() > 1 {
-            // As docs/hardware.md advises. Otherwise the allocator keeps too much of what several tenants have freed.
-            cluster.set_variable(index, "MIMALLOC_PURGE_DELAY", "0".into());
-        }
         cluster.spawn_as(container.command(), index);
     }
     let leader = cluster.wait_leader().await;
