@@ -12,7 +12,7 @@ FIRST_PORT = 25500
 P99_MAX_MS = 100
 COMPACTIONS = 3
 # The last compaction needs time to remove its history.
-INTERVALS = COMPACTIONS + 0.75
+INTERVALS = COMPACTIONS + 0.25
 COLUMNS = ["Server", "Nodes", "Writes/s", "p99, ms", "Max, ms", "Leader's cores", "Memory, MiB", "Disk, MiB", "Sustained"]
 
 

@@ -12,7 +12,7 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from cluster import Cluster, go_program
+from cluster import Cluster, empty_page_cache, go_program
 
 MEMBERS = range(3)
 FIRST_PORT = 25300
@@ -75,10 +75,7 @@ class Volume:
             run("losetup", "--detach", self.device)  # takes effect with the last unmount
 
     def empty_cache(self) -> None:
-        run("sync", "--file-system", self.path)
-        for path in filter(Path.is_file, self.path.rglob("*")):
-            with path.open("rb") as file:
-                os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        empty_page_cache(self.path)
         run("blockdev", "--flushbufs", self.device)
 
 

@@ -14,7 +14,7 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from cluster import Cluster, kontiki
+from cluster import Cluster, empty_page_cache, kontiki
 from standby import TIME_LIMIT_SECONDS, Follower, running
 
 FIRST_PORT = 25600
@@ -110,6 +110,7 @@ def main() -> None:
     parser.add_argument("--members", type=int, choices=[1, 3], default=3)
     parser.add_argument("--rate", type=int, default=2_000, help="other writes per second")
     parser.add_argument("--parts", nargs="+", choices=[*ONLINE, "restore"], default=[*ONLINE, "restore"])
+    parser.add_argument("--cold", action="store_true", help="empty the page cache before each part, as if the store exceeded it")
     options = parser.parse_args()
     if "restore" in options.parts and "backup" not in options.parts:
         parser.error("restore needs backup")
@@ -117,11 +118,15 @@ def main() -> None:
         fill(cluster, options.nodes)
         print(f"| {int(cluster.status(0)['dbSizeInUse']) / 1e9:.1f} GB | Duration, s | Writes' p99, ms | Longest write, ms |")
         print("|---|--:|--:|--:|")
-        for part in ONLINE:
-            if part in options.parts and (part != "replacement" or options.members > 1):
+        for part in [*ONLINE, "restore"]:
+            if part not in options.parts or (part == "replacement" and options.members == 1):
+                continue
+            if options.cold:
+                empty_page_cache(cluster.dir)
+            if part == "restore":
+                print(f"| restore | {restore(cluster):.1f} | | |")
+            else:
                 print(measure_online(cluster, part, options.rate), flush=True)
-        if "restore" in options.parts:
-            print(f"| restore | {restore(cluster):.1f} | | |")
 
 
 if __name__ == "__main__":
