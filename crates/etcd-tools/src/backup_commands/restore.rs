@@ -10,6 +10,7 @@ use kontiki_backups::time;
 use kontiki_cli::Failure;
 use kontiki_cli::output::print_text;
 use kontiki_cli::progress::Progress;
+use kontiki_cli::steady::Steady;
 use kontiki_etcd_recovery::lineages::{Lineage, lineages};
 use kontiki_etcd_recovery::plan::{Chain, Target, plan, ranges};
 use kontiki_etcd_recovery::replay::Changes;
@@ -240,9 +241,11 @@ fn fetch(repository: &Repository, backup: &Backup, data_dir: &Path) -> Result<Sn
         let mut builder = tempfile::Builder::new();
         let builder = builder.prefix("kontiki-backup-");
         let copy = builder.tempfile_in(beside).or_else(|_| builder.tempfile());
-        let mut copy = copy.map_err(FetchError::TemporaryFile)?;
-        let copied =
-            io::copy(&mut io::BufReader::with_capacity(1 << 20, repository.destination.read(&path)?), &mut copy);
+        let copy = copy.map_err(FetchError::TemporaryFile)?;
+        let copied = io::copy(
+            &mut io::BufReader::with_capacity(1 << 20, repository.destination.read(&path)?),
+            &mut Steady(copy.as_file()),
+        );
         copied.map_err(|source| FetchError::Copy { shown: shown.clone(), copy: copy.path().to_owned(), source })?;
         open(copy.path())?
     };

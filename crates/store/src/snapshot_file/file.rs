@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::{self, BufReader, Read};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 use bytes::Bytes;
 use kontiki_kv::SnapshotTally;
@@ -27,6 +28,8 @@ pub struct SnapshotFile {
     path: PathBuf,
     header: SnapshotHeader,
     bytes: u64,
+    /// Known after any pass over all pieces. Another pass would take a minute at 30 GB.
+    omits_tenants: OnceLock<bool>,
 }
 
 /// Where the bytes of a snapshot are.
@@ -131,7 +134,13 @@ impl SnapshotFile {
                 return Err(SnapshotError::Digest { path: path.to_owned(), expected, found });
             }
         }
-        Ok(SnapshotFile { file, path: path.to_owned(), header: header.map_err(wrong)?, bytes })
+        Ok(SnapshotFile {
+            file,
+            path: path.to_owned(),
+            header: header.map_err(wrong)?,
+            bytes,
+            omits_tenants: OnceLock::new(),
+        })
     }
 
     /// The file's header.
@@ -193,6 +202,7 @@ impl SnapshotFile {
             progress(piece.len() as u64);
             tally.take(&piece).map_err(|error| self.damaged(at, error))
         })?;
+        self.note_metadata(tally.opaque());
         let tally = tally.finish().map_err(|error| self.damaged(last, error))?;
         let header = self.header;
         if (tally.index, tally.term, tally.revision) != (header.index, header.term, header.revision) {
@@ -201,10 +211,19 @@ impl SnapshotFile {
         Ok(SnapshotSummary { header, hash: tally.checksum, versions: tally.versions, bytes: self.bytes })
     }
 
-    /// Whether this is a snapshot of the default tenant of a cluster with other tenants. This reads all pieces.
+    /// Whether this is a snapshot of the default tenant of a cluster with other tenants. This reads all pieces, unless
+    /// they have been restored or summarized.
     #[doc(hidden)]
     pub fn omits_tenants(&self) -> Result<bool, SnapshotError> {
-        Ok(crate::bootstrap::has_tenants(self.tally()?.opaque()))
+        match self.omits_tenants.get() {
+            Some(known) => Ok(*known),
+            None => Ok(self.note_metadata(self.tally()?.opaque())),
+        }
+    }
+
+    /// Takes the metadata of the snapshot's checkpoint. Returns whether it names tenants.
+    pub(super) fn note_metadata(&self, metadata: &[u8]) -> bool {
+        *self.omits_tenants.get_or_init(|| crate::bootstrap::has_tenants(metadata))
     }
 
     /// Whether authentication is on. This reads all pieces.

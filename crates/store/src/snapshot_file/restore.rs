@@ -327,7 +327,7 @@ fn write_state(
                 progress(piece.len() as u64);
                 sink.write(&piece).map_err(|error| unfit(offset, error))
             })?;
-            sink.finish().map_err(|error| unfit(last, error))?;
+            snapshot.note_metadata(&sink.finish_with_opaque().map_err(|error| unfit(last, error))?);
         }
         Contents::State(source) => {
             while let Some(piece) = source.next_rows(PIECE_BYTES).map_err(kv)? {

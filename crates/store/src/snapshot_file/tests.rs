@@ -233,6 +233,18 @@ fn state_of(data_dir: &Path) -> Kv {
 }
 
 #[test]
+fn a_restored_file_is_not_read_again_to_look_for_tenants() {
+    let folder = Folder::new();
+    let path = folder.file(&file_of(&blobs(10, 10)));
+    let restored = open(&path).unwrap();
+    let unread = open(&path).unwrap();
+    restore(&restored, &folder.options("m0"), &mut |_| ()).unwrap();
+    std::fs::write(&path, "").unwrap();
+    assert!(!restored.omits_tenants().unwrap());
+    assert!(unread.omits_tenants().is_err());
+}
+
+#[test]
 fn nothing_that_exists_is_restored_over() {
     let folder = Folder::new();
     let file = open(&folder.file(&file_of(&blobs(3, 5)))).unwrap();
