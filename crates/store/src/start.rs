@@ -438,6 +438,7 @@ impl Opened {
         let MemberParts { engine, inbox, store, mut tasks, timings, waits, lock } = parts;
         tasks.push(tenants::attach(&store, template, transport.clone(), router, lock.clone()));
         tasks.push(Box::pin(upkeep::priority::announce(store.clone(), leader_priority)));
+        tasks.push(Box::pin(upkeep::leader_log::report(store.clone())));
         data_dir::warm_in_background(waits.0.clone());
         let former = former_peers::read(&*store.0.environment.disk, &paths);
         if !former.is_empty() {

@@ -13,6 +13,7 @@ mod compactor;
 mod configuration;
 mod connections;
 pub(crate) mod foreign_members;
+pub(crate) mod leader_log;
 pub(crate) mod naming;
 pub(crate) mod priority;
 mod publishing;
