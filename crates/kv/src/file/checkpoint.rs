@@ -10,11 +10,10 @@ use bytes::Bytes;
 
 use crate::error::KvError;
 use crate::file::base::{Base, File, Mark, write_format, write_mark};
-use crate::file::compact::{self, SWEEP_MIN};
+use crate::file::compact;
 use crate::file::in_log::{InLog, Parts};
 use crate::file::pace::Pace;
 use crate::file::segments::SegmentChanges;
-use crate::file::transaction::Transaction;
 use crate::file::value_log::LogPart;
 use crate::memory::memtable::SharedMemtable;
 #[cfg(feature = "planted")]
@@ -109,7 +108,10 @@ impl Checkpoint {
         let frozen = self.frozen.read_without_writers();
         let in_log = InLog::find(&self.base, &frozen, &self.parts)?;
         let mut segments = SegmentChanges::default();
-        let pace = Pace::new(&frozen, self.active, rest);
+        let sweep_limit = has_history_to_remove(&mark, self.base.mark()).then(|| compact::limit(frozen.changes()));
+        let mut pace = Pace::new(&frozen, self.active, rest);
+        // The sweep comes last, so the rests before it have to leave time for it.
+        pace.expect(sweep_limit.unwrap_or(0));
         let mut writer = MemoryWriter::new(file, &frozen, pace);
         let had_pending = self.base.has_pending();
         let (transaction, has_pending) = writer.write(had_pending, &in_log, &mut segments, &mut mark.digest)?;
@@ -117,7 +119,11 @@ impl Checkpoint {
         drop(frozen);
         written.fences(&transaction, self.fences)?;
         mark.bytes = mark.bytes.saturating_add_signed(written.bytes);
-        remove_history(&transaction, &mut mark, self.base.mark(), written.rows, &mut segments, has_pending)?;
+        if let Some(limit) = sweep_limit {
+            let swept = compact::sweep(&transaction, mark.swept, mark.compacted, limit, &mut segments, has_pending)?;
+            mark.swept = swept.below;
+            mark.bytes = mark.bytes.saturating_sub(swept.bytes);
+        }
         if !(segments.is_empty() && self.base.segments().is_empty()) {
             segments.write(&transaction, file.kept(), |segment| in_log.length(segment))?;
         }
@@ -133,23 +139,9 @@ impl Checkpoint {
     }
 }
 
-/// Removes a part of the history that was compacted. A checkpoint that has written many rows removes more.
-fn remove_history(
-    transaction: &Transaction,
-    mark: &mut Mark,
-    before: &Mark,
-    rows_written: usize,
-    segments: &mut SegmentChanges,
-    has_pending: bool,
-) -> Result<(), KvError> {
-    // When everything up to the compacted revision is removed, there is nothing to do until the next compaction.
-    if mark.compacted > 0 && (mark.compacted, mark.compacted) != (before.compacted, before.swept) {
-        let limit = SWEEP_MIN.max(2 * rows_written);
-        let swept = compact::sweep(transaction, mark.swept, mark.compacted, limit, segments, has_pending)?;
-        mark.swept = swept.below;
-        mark.bytes = mark.bytes.saturating_sub(swept.bytes);
-    }
-    Ok(())
+/// When everything up to the compacted revision is removed, there is nothing to do until the next compaction.
+fn has_history_to_remove(mark: &Mark, before: &Mark) -> bool {
+    mark.compacted > 0 && (mark.compacted, mark.compacted) != (before.compacted, before.swept)
 }
 
 impl CheckpointDone {

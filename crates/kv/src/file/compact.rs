@@ -5,6 +5,8 @@
 //! below that revision. So this goes through the versions up to there in the order of history, and removes the one
 //! before each.
 
+use std::ops::Range;
+
 use redb::ReadableTable;
 
 use crate::error::{KvError, storage};
@@ -20,13 +22,14 @@ use crate::rows::place::ChangePosition;
 use crate::rows::record::{self, Content};
 use crate::table::Table;
 
-/// The least number of versions that a checkpoint goes through. If the checkpoint itself writes many, it goes through
-/// more, so that removal keeps up.
-pub(crate) const SWEEP_MIN: usize = if cfg!(test) { 4 } else { 20_000 };
+/// The least number of versions that a checkpoint goes through.
+const SWEEP_MIN: usize = if cfg!(test) { 4 } else { 20_000 };
 /// Versions that are read before any is removed.
 const PAGE_VERSIONS: usize = if cfg!(test) { 3 } else { 8_192 };
-/// Rows that are at most this many revisions apart are removed in one pass, which skips the rows between them.
+/// Rows that are at most this many revisions apart may be removed in one pass, which skips the rows between them.
 const NEAR: i64 = 16;
+/// Such a pass reads at most this many rows for each one that it removes. A revision can have any number of rows.
+const READ_PER_REMOVED_MAX: usize = 4;
 
 /// How far a checkpoint came with removing history.
 #[derive(Debug, PartialEq, Eq)]
@@ -35,6 +38,14 @@ pub(crate) struct Swept {
     pub below: i64,
     /// Bytes of the rows removed.
     pub bytes: u64,
+}
+
+/// How many versions a checkpoint goes through if it writes this many.
+///
+/// That must be more than it writes, or removal would not keep up. But it must not be much more: commands write the next
+/// checkpoint's versions meanwhile, so with a slow disk each checkpoint would be longer than the last, until writes wait.
+pub(crate) fn limit(written: usize) -> usize {
+    SWEEP_MIN.max(written + written / 4)
 }
 
 /// Removes what can no longer be read after a compaction. It goes through about `limit` versions, from a revision on.
@@ -125,23 +136,86 @@ fn remove_versions(
     values: &mut Vec<ValuePointer>,
 ) -> Result<u64, KvError> {
     gone.sort_unstable();
-    let (mut bytes, mut unreadable) = (0, None);
+    let mut bytes = 0;
     for near in gone.chunk_by(|place, next| next.0 - place.0 <= NEAR) {
-        let (from, to) = (near[0], near[near.len() - 1]);
-        let (from, to) = (key::revision(from.0, from.1), key::revision(to.0, to.1 + 1));
-        bytes += revisions.remove_range(&from, &to, |row_key, row| {
-            let content = key::split_revision(row_key).and_then(|place| {
-                let goes = near.binary_search(&place).is_ok();
-                Ok(if goes { Some(record::content(Change::decode(place, row)?.version)?) } else { None })
-            });
-            match content {
-                Ok(Some(Content::Separate(pointer))) => values.push(pointer),
-                Ok(Some(Content::Inline(_))) => {}
-                Ok(None) => return false,
-                Err(error) => unreadable = Some(error),
-            }
-            true
-        })?;
+        let together = if is_dense(revisions, near)? { near.len() } else { 1 };
+        for places in near.chunks(together) {
+            bytes += remove_in_one_pass(revisions, places, values)?;
+        }
     }
+    Ok(bytes)
+}
+
+/// The first row key of some places in order, and the key after the last one.
+fn bounds(places: &[ChangePosition]) -> Range<[u8; 12]> {
+    let first = places[0];
+    let last = places[places.len() - 1];
+    key::revision(first.0, first.1)..key::revision(last.0, last.1 + 1)
+}
+
+/// True if few other rows lie between these places.
+fn is_dense(revisions: &RowTable<'_>, places: &[ChangePosition]) -> Result<bool, KvError> {
+    if places.len() == 1 {
+        return Ok(true);
+    }
+    let keys = bounds(places);
+    let mut rows = revisions.range::<&[u8]>(&keys.start[..]..&keys.end[..]).map_err(storage("compacting"))?;
+    let surplus = rows.nth(READ_PER_REMOVED_MAX * places.len()).transpose().map_err(storage("compacting"))?;
+    Ok(surplus.is_none())
+}
+
+fn remove_in_one_pass(
+    revisions: &mut RowTable<'_>,
+    places: &[ChangePosition],
+    values: &mut Vec<ValuePointer>,
+) -> Result<u64, KvError> {
+    let keys = bounds(places);
+    let mut unreadable = None;
+    let bytes = revisions.remove_range(&keys.start, &keys.end, |row_key, row| {
+        let content = key::split_revision(row_key).and_then(|place| {
+            let goes = places.binary_search(&place).is_ok();
+            Ok(if goes { Some(record::content(Change::decode(place, row)?.version)?) } else { None })
+        });
+        match content {
+            Ok(Some(Content::Separate(pointer))) => values.push(pointer),
+            Ok(Some(Content::Inline(_))) => {}
+            Ok(None) => return false,
+            Err(error) => unreadable = Some(error),
+        }
+        true
+    })?;
     unreadable.map_or(Ok(bytes), Err)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use std::sync::atomic::Ordering::Relaxed;
+
+    use super::*;
+    use crate::file::base::File;
+    use crate::tests::{Disk, Machine, put_request};
+    use crate::{Command, RequestOp, TxnRequest};
+
+    #[test]
+    fn removing_one_version_of_each_large_revision_does_not_read_the_others() {
+        let mut machine = Machine::new();
+        for revision in 0..20 {
+            let put = |number| RequestOp::Put(put_request(&format!("{revision}/{number}"), &"v".repeat(500)));
+            machine.must(&Command::Txn(TxnRequest { success: (0..500).map(put).collect(), ..TxnRequest::default() }));
+        }
+        machine.checkpoint();
+        let disk: Disk = machine.disk.after_crash();
+        let file = File::open(disk.clone(), 8 << 20, 0).unwrap();
+        let transaction = file.begin().unwrap();
+        let mut revisions = transaction.table(Table::Revisions).unwrap();
+
+        let before = disk.bytes_read.load(Relaxed);
+        let gone = (2..22).map(|revision| (revision, 0)).collect();
+        let removed = remove_versions(&mut revisions, gone, &mut Vec::new()).unwrap();
+        let read = disk.bytes_read.load(Relaxed) - before;
+        assert!((10_000..12_000).contains(&removed), "{removed} bytes are not twenty rows");
+        assert!(read < 1_000_000, "{read} of the table's five million bytes");
+    }
 }

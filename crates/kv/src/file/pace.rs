@@ -23,8 +23,7 @@ pub(crate) struct Pace<'r> {
 impl<'r> Pace<'r> {
     /// Plans to write `frozen` before `active` has half as many bytes.
     pub(crate) fn new(frozen: &Memtable, active: SharedMemtable, rest: &'r mut dyn FnMut()) -> Pace<'r> {
-        let deleted: usize = frozen.range_tombstones().iter().map(|tombstone| tombstone.count as usize).sum();
-        let rows = frozen.versions().len() + frozen.keys() + deleted;
+        let rows = frozen.changes() + frozen.keys();
         Pace { rest, active, bytes_max: frozen.bytes() / 2, rows, written: 0, next: ROWS }
     }
 

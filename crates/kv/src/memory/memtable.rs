@@ -146,6 +146,12 @@ impl Memtable {
         &self.versions
     }
 
+    /// The number of versions that a checkpoint writes for this layer, including the deletions of its range tombstones.
+    pub(crate) fn changes(&self) -> usize {
+        let deleted: usize = self.range_tombstones().iter().map(|tombstone| tombstone.count as usize).sum();
+        self.versions.len() + deleted
+    }
+
     /// The versions from a place on.
     pub(crate) fn since(&self, place: ChangePosition) -> impl Iterator<Item = &ListedVersion> {
         let first = self.versions.partition_point(|version| version.stored.place < place);

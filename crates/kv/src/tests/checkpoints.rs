@@ -184,6 +184,21 @@ fn removal_includes_all_of_a_large_compacted_revision() {
 }
 
 #[test]
+fn a_checkpoint_goes_through_a_little_more_history_than_it_writes() {
+    let mut machine = Machine::new();
+    (0..1_000).for_each(|n| machine.put(&format!("old{n}"), "value"));
+    machine.compact();
+    (0..1_000).for_each(|n| machine.put(&format!("old{n}"), "value"));
+    machine.checkpoint();
+    machine.compact();
+    let before = machine.kv.reader().swept();
+    (0..100).for_each(|n| machine.put(&format!("new{n}"), "value"));
+    machine.checkpoint();
+    let advance = machine.kv.reader().swept() - before;
+    assert!((101..150).contains(&advance), "{advance} revisions");
+}
+
+#[test]
 fn a_deletion_is_removed_only_with_all_versions_before_it() {
     let mut machine = Machine::new();
     for round in 0..3 {

@@ -31,7 +31,7 @@ mod shrinking;
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use kontiki_sync::{Mutex, MutexGuard};
@@ -45,6 +45,7 @@ pub(crate) struct Disk {
     bytes: Arc<Mutex<Vec<u8>>>,
     broken: Arc<AtomicBool>,
     sync_fails: Arc<AtomicBool>,
+    pub(crate) bytes_read: Arc<AtomicUsize>,
     /// The log of the same member.
     pub(crate) log: TestLog,
 }
@@ -93,6 +94,7 @@ impl StorageBackend for Disk {
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        self.bytes_read.fetch_add(out.len(), Ordering::Relaxed);
         let bytes = self.bytes()?;
         let start = usize::try_from(offset).unwrap();
         out.copy_from_slice(bytes.get(start..start + out.len()).ok_or(io::ErrorKind::UnexpectedEof)?);

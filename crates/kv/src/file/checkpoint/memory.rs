@@ -282,8 +282,6 @@ fn end_part(part: Transaction) -> Result<(), KvError> {
 /// What was written.
 #[derive(Debug, Default)]
 pub(super) struct Written {
-    /// Rows written or removed.
-    pub rows: usize,
     /// The bytes by which the rows in the file grew.
     pub bytes: i64,
 }
@@ -327,7 +325,6 @@ impl Written {
 
     /// Counts a row that was written or removed. `replaced` is the length of the row that was there before.
     pub(super) fn note(&mut self, bytes: usize, replaced: usize) {
-        self.rows += 1;
         self.bytes += bytes as i64 - replaced as i64;
     }
 }
