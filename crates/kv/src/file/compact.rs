@@ -193,29 +193,31 @@ mod tests {
 
     use std::sync::atomic::Ordering::Relaxed;
 
+    use redb::ReadableTableMetadata;
+
     use super::*;
     use crate::file::base::File;
-    use crate::tests::{Disk, Machine, put_request};
+    use crate::tests::{Machine, put_request};
     use crate::{Command, RequestOp, TxnRequest};
 
     #[test]
     fn removing_one_version_of_each_large_revision_does_not_read_the_others() {
         let mut machine = Machine::new();
         for revision in 0..20 {
-            let put = |number| RequestOp::Put(put_request(&format!("{revision}/{number}"), &"v".repeat(500)));
-            machine.must(&Command::Txn(TxnRequest { success: (0..500).map(put).collect(), ..TxnRequest::default() }));
+            let put = |number| RequestOp::Put(put_request(&format!("{revision}/{number}"), "v"));
+            machine.must(&Command::Txn(TxnRequest { success: (0..2_000).map(put).collect(), ..TxnRequest::default() }));
         }
         machine.checkpoint();
-        let disk: Disk = machine.disk.after_crash();
+        let disk = machine.disk.after_crash();
         let file = File::open(disk.clone(), 8 << 20, 0).unwrap();
         let transaction = file.begin().unwrap();
         let mut revisions = transaction.table(Table::Revisions).unwrap();
 
         let before = disk.bytes_read.load(Relaxed);
         let gone = (2..22).map(|revision| (revision, 0)).collect();
-        let removed = remove_versions(&mut revisions, gone, &mut Vec::new()).unwrap();
+        remove_versions(&mut revisions, gone, &mut Vec::new()).unwrap();
         let read = disk.bytes_read.load(Relaxed) - before;
-        assert!((10_000..12_000).contains(&removed), "{removed} bytes are not twenty rows");
-        assert!(read < 1_000_000, "{read} of the table's five million bytes");
+        assert_eq!(revisions.len().unwrap(), 20 * 1_999);
+        assert!(read < 300_000, "{read} bytes of a table of more than a million");
     }
 }

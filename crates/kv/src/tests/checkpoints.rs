@@ -160,7 +160,7 @@ fn compacted_history_is_removed_from_the_file() {
 }
 
 /// One more checkpoint, without any commands.
-fn sweep(machine: &mut Machine) {
+pub(super) fn sweep(machine: &mut Machine) {
     let done = machine.kv.begin_sweep(Bytes::new()).unwrap().run().unwrap();
     drop(machine.kv.finish_checkpoint(done));
 }

@@ -25,9 +25,13 @@ fn filled() -> Machine {
     machine
 }
 
+/// Compacts, and makes checkpoints until all of that history is removed.
 fn compact(machine: &mut Machine) {
-    machine.compact();
+    let revision = machine.compact();
     machine.checkpoint();
+    while machine.kv.reader().swept() < revision {
+        super::checkpoints::sweep(machine);
+    }
 }
 
 #[test]

@@ -348,7 +348,7 @@ pub(super) fn written_twice(key: &str) -> Command {
 #[test]
 fn checkpoints_beside_commands_write_what_a_store_without_checkpoints_has() {
     let mut checked = [0; 2];
-    for seed in 1..=8_u64 {
+    for seed in 1..=12_u64 {
         let (mut twins, mut seed) = (Twins::new(), seed.wrapping_mul(0x9e37_79b9_7f4a_7c15));
         let mut draw = |below: u64| random(&mut seed) % below;
         (0..80).for_each(|n| twins.apply(put(&format!("k{n:03}"), "first")));
