@@ -231,6 +231,7 @@ fn every_background_task_has_a_duty_or_fails_visibly() {
         ("configuration", "the membership request times out"),
         ("connections", "health reports the missing connection"),
         ("foreign_members", "it only reports alarms"),
+        ("leader_log", "it only logs what the metrics also show"),
         ("naming", "backups continue in the directory without a lineage"),
         ("priority", "the member keeps its former priority, and a refusal is logged"),
         ("publishing", "health reports a member that has never started"),

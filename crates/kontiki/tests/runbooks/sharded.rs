@@ -158,6 +158,13 @@ async fn backups_fail_a_keyspace_is_damaged_and_then_everything_is_lost() {
     shell.run(&deletion.commands().replace("TIMESTAMP", &before));
     assert_eq!(shell.run(&deletion.commands()), "paid\n");
 
+    // If the change log ended during that restore, the new cluster would rightly report it as unfinished.
+    let repaired = client(&stores, administrator(&shell)).timestamp().await.unwrap().0;
+    shell.until("kontiki ranges backups list --from $DESTINATION -w json", |_, said| {
+        let list: serde_json::Value = serde_json::from_str(said).unwrap_or_default();
+        let last = list["clusters"][0]["restorable"].as_array().and_then(|windows| windows.last());
+        last.and_then(|window| window["to"]["timestamp"].as_str()?.parse().ok()) > Some(repaired)
+    });
     drop(stores);
     let new = [Store::ready(&[&configuration(&shell)])];
     connect(&shell, &new);
