@@ -323,7 +323,7 @@ impl Written {
         Ok(())
     }
 
-    /// Counts a row that was written or removed. `replaced` is the length of the row that was there before.
+    /// Counts the bytes of a row that was written or removed. `replaced` is the length of the row that was there before.
     pub(super) fn note(&mut self, bytes: usize, replaced: usize) {
         self.bytes += bytes as i64 - replaced as i64;
     }
