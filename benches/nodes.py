@@ -9,10 +9,8 @@ import argparse
 from cluster import Cluster
 
 FIRST_PORT = 25500
-P99_MAX_MS = 100
-COMPACTIONS = 3
-# The last compaction needs time to remove its history.
-INTERVALS = COMPACTIONS + 0.25
+# The third compaction needs time to remove its history.
+INTERVALS = 3.25
 COLUMNS = ["Server", "Nodes", "Writes/s", "p99, ms", "Max, ms", "Leader's cores", "Memory, MiB", "Disk, MiB", "Sustained"]
 
 
@@ -22,11 +20,9 @@ def measure(server: str, nodes: int, interval: int) -> list[str]:
         figures = cluster.kubernetes(nodes, f"--compaction-interval {interval}s --seconds {INTERVALS * interval}")
         leader = cluster.leader()
         pid = cluster.procs[leader].pid
-        failures = figures["errors"] + figures["missing_events"] + figures["not_sent"]
-        is_sustained = figures["write_p99"] < P99_MAX_MS and figures["compactions"] >= COMPACTIONS and not failures
         whole = [f"{figures[name]:,.0f}" for name in ("nodes", "write_rate", "write_p99", "write_max")]
         usage = [f"{figures[f'cpu_{pid}']:.2f}", f"{figures[f'memory_{pid}']:,.0f}", f"{cluster.disk_mib(leader):,}"]
-        return [cluster.name, *whole, *usage, "yes" if is_sustained else "no"]
+        return [cluster.name, *whole, *usage, "yes" if figures["sustained"] else "no"]
     finally:
         cluster.down()
 

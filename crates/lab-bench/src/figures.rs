@@ -38,6 +38,14 @@ impl Report {
         self.figures.push(Figure { name: name.to_owned(), value, unit });
     }
 
+    /// Adds a figure that is `yes` or `no` in the text output, and 1 or 0 in JSON.
+    pub fn add_answer(&mut self, name: &str, label: &str, is_yes: bool) {
+        if !self.is_json {
+            drop(print(format!("{label:<72} {:>10}\n", if is_yes { "yes" } else { "no" }).as_bytes()));
+        }
+        self.figures.push(Figure { name: name.to_owned(), value: f64::from(u8::from(is_yes)), unit: "" });
+    }
+
     /// Prints the JSON form. The text has been printed already.
     pub fn finish(&self) -> Result<(), Failure> {
         let json = serde_json::to_string(self).map_err(|error| Failure::io(error.to_string()))? + "\n";

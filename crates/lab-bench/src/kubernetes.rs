@@ -19,6 +19,9 @@ use super::plan::{self, BadInput};
 use super::{process, servers};
 
 const CONNECTIONS: usize = 8;
+/// A load is sustained if the p99 write latency stays below this, through this many compactions.
+const WRITE_P99_MAX: Duration = Duration::from_millis(100);
+const COMPACTIONS_MIN: u64 = 3;
 const COMPACTION_INTERVALS: std::ops::RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(86_400);
 
 /// Runs the benchmark and prints the report.
@@ -43,6 +46,8 @@ pub async fn run(args: &BenchArgs) -> Result<(), Failure> {
     }
     let deleted = if args.cleanup { clean(&context, &args.prefix).await } else { Ok(()) };
     let results = measured?;
+    let label = "sustained: write p99 below 100 ms, three compactions, nothing failed";
+    report.add_answer("sustained", label, is_sustained(&results));
     report.finish()?;
     if let Some(error) = &results.first_error {
         eprintln!("WARNING: {} calls failed. The first error: {error}", results.errors);
@@ -160,4 +165,32 @@ fn add_results(report: &mut Report, results: &Results, time: Duration) {
     report.add("errors", "failed calls", results.errors as f64, "");
     report.add("not_sent", "heartbeats and pod replacements that were overdue at the end", results.not_sent as f64, "");
     report.add("missing_events", "watch events that had not arrived ten seconds after the end", missing as f64, "");
+}
+
+fn is_sustained(results: &Results) -> bool {
+    let write_p99 = Duration::from_nanos(results.writes.value_at_quantile(0.99));
+    let is_complete =
+        results.errors == 0 && results.not_sent == 0 && results.events_received >= results.events_expected;
+    is_complete && results.compactions >= COMPACTIONS_MIN && write_p99 < WRITE_P99_MAX
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn results(write_milliseconds: u64) -> Results {
+        let mut results = Results { compactions: 3, events_expected: 1, events_received: 1, ..Results::default() };
+        results.writes.saturating_record(write_milliseconds * 1_000_000);
+        results
+    }
+
+    #[test]
+    fn a_slow_short_or_incomplete_run_is_not_sustained() {
+        assert!(is_sustained(&results(90)));
+        assert!(!is_sustained(&results(110)));
+        assert!(!is_sustained(&Results { compactions: 2, ..results(90) }));
+        assert!(!is_sustained(&Results { errors: 1, ..results(90) }));
+        assert!(!is_sustained(&Results { not_sent: 1, ..results(90) }));
+        assert!(!is_sustained(&Results { events_received: 0, ..results(90) }));
+    }
 }
