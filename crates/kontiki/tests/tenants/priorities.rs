@@ -31,6 +31,12 @@ async fn the_available_member_with_the_highest_priority_leads_all_tenants() {
         site.insists(&format!("ctl --tenant shop{number} put key value"));
     }
     until_led_by(&site, 1).await;
+    // The first leader, and its successor.
+    wait_for(async || {
+        let log = site.cluster.log(1);
+        (log.matches("a leader was elected").count() >= 2).then_some(()).ok_or(log)
+    })
+    .await;
     site.cluster.start_member(2).await;
     until_led_by(&site, 2).await;
 
