@@ -259,7 +259,11 @@ impl StoreMachine {
     /// True if a checkpoint should be made to remove compacted data: because it is time, or because a client waits for
     /// it.
     fn wants_sweep(&self) -> bool {
-        self.sweep_due || self.kv.reader().swept() < self.link.sweep_wanted.load(Relaxed).min(self.kv.compacted())
+        self.sweep_due || self.is_sweep_awaited()
+    }
+
+    fn is_sweep_awaited(&self) -> bool {
+        self.kv.reader().swept() < self.link.sweep_wanted.load(Relaxed).min(self.kv.compacted())
     }
 
     /// Each checkpoint removes a part of the compacted data from the file. If nothing is written, there are no
@@ -324,7 +328,9 @@ impl StateMachine for StoreMachine {
             let BatchPlace { segment, segment_bytes, offset, bytes, last } = log(Index(index))?;
             Some(LogPart { segment, segment_bytes, offset, bytes, last: last.0 })
         });
-        let step = shrinks.then(|| self.begin_shrinking_step());
+        // The copy begins only after the compacted history is gone, or the new file would have to hold it too.
+        let takes_step = shrinks && (self.rewrite.is_some() || !self.is_sweep_awaited());
+        let step = takes_step.then(|| self.begin_shrinking_step());
         let (clock, state, link) = (self.options.clock.clone(), self.options.state.clone(), self.link.clone());
         Some(Box::new(move || {
             let mut rests = Rests::new(clock, state).at_most(rests_max);

@@ -290,9 +290,10 @@ impl Store {
         }
     }
 
-    /// Makes this member's state file as small as its content, in the background, with the next checkpoint. Space that
-    /// deletions and compactions free is also used again without this.
+    /// Makes this member's state file as small as its content, in the background, after removing compacted history.
+    /// Space that deletions and compactions free is also used again without this.
     pub fn defragment(&self) {
+        self.0.link.sweep_wanted.fetch_max(self.reader().compacted(), Relaxed);
         self.0.link.shrink_wanted.store(true, Relaxed);
     }
 

@@ -329,6 +329,27 @@ fn the_peak_size_starts_again_with_each_rewritten_file() {
 }
 
 #[test]
+fn a_defragmentation_does_not_copy_compacted_history() {
+    let Member { mut machine, _dir, .. } = member(1);
+    // More versions than one checkpoint removes.
+    machine.apply((1..=60_000).map(|index| entry(index, &put("k", "v"))).collect()).unwrap();
+    let done = checkpoint(&mut machine).unwrap();
+    machine.finish_checkpoint(done).unwrap();
+    machine.apply(vec![entry(60_001, &Command::Compact { revision: 60_000 })]).unwrap();
+    machine.link.sweep_wanted.store(60_000, Relaxed);
+    machine.link.shrink_wanted.store(true, Relaxed);
+    let mut steps = 0;
+    while machine.is_shrinking() {
+        let is_swept = machine.kv.reader().swept() == 60_000;
+        let done = checkpoint(&mut machine).unwrap();
+        assert_eq!(done.shrinking.is_some(), is_swept);
+        steps += u32::from(is_swept);
+        machine.finish_checkpoint(done).unwrap();
+    }
+    assert!(steps > 0);
+}
+
+#[test]
 fn a_request_during_a_defragmentation_gets_another_one() {
     let Member { mut machine, _dir, .. } = member(1);
     fill(&mut machine);
