@@ -12,7 +12,8 @@ use crate::versions::{self, Entry};
 const LOOKUPS: usize = 2;
 /// After this many values of other versions, a new iterator is cheaper than stepping further.
 const STEPS_MAX: usize = 12;
-/// Stepping over a longer value costs more than a lookup. A scan that meets one looks up all further values.
+/// Stepping over a longer value costs more than a lookup. A scan that has to skip one looks up all further
+/// values. Until then it keeps its iterator, which reads ahead.
 const STEPPED_BYTES_MAX: usize = 8 << 10;
 
 /// A position in [`Column::Data`] that follows a scan.
@@ -24,19 +25,19 @@ pub(crate) struct Values<'a> {
     /// The rows after the last value.
     rows: Option<Rows<'a>>,
     count: usize,
-    has_met_large: bool,
+    has_skipped_large: bool,
 }
 
 impl<'a> Values<'a> {
     pub fn new(snapshot: &'a dyn Snapshot, start: &'a [u8], end: &'a [u8], reverse: bool) -> Values<'a> {
-        Values { snapshot, start, end, reverse, rows: None, count: 0, has_met_large: false }
+        Values { snapshot, start, end, reverse, rows: None, count: 0, has_skipped_large: false }
     }
 
     /// The long value that a transaction has written to a key. Keys should come in the order of the scan.
     pub fn get(&mut self, entry: &Entry<'_>, transaction: Timestamp) -> Result<Bytes, Fault> {
         self.count += 1;
         let mut found = self.step_to(&entry.encoded, transaction)?;
-        if found.is_none() && self.count > LOOKUPS && !self.has_met_large {
+        if found.is_none() && self.count > LOOKUPS && !self.has_skipped_large {
             self.seek(record::stamped(&entry.encoded, transaction));
             found = self.step_to(&entry.encoded, transaction)?;
         }
@@ -45,9 +46,7 @@ impl<'a> Values<'a> {
             return Ok(value);
         }
         // This also reports a value that is missing.
-        let value = entry.value(transaction, None)?;
-        self.has_met_large |= value.len() > STEPPED_BYTES_MAX;
-        Ok(value)
+        entry.value(transaction, None)
     }
 
     fn seek(&mut self, mut row_key: Vec<u8>) {
@@ -63,14 +62,14 @@ impl<'a> Values<'a> {
     fn step_to(&mut self, encoded: &[u8], transaction: Timestamp) -> Result<Option<Bytes>, Fault> {
         let Some(rows) = &mut self.rows else { return Ok(None) };
         for _ in 0..=STEPS_MAX {
-            if self.has_met_large {
+            if self.has_skipped_large {
                 break;
             }
             let Some((row_key, value)) = rows.next().transpose()? else { break };
-            self.has_met_large = value.len() > STEPPED_BYTES_MAX;
             if record::split(&row_key)? == (encoded, transaction) {
                 return Ok(Some(value));
             }
+            self.has_skipped_large = value.len() > STEPPED_BYTES_MAX;
         }
         Ok(None)
     }
@@ -151,6 +150,17 @@ mod tests {
         let key = record::stamped(&key::encode(&[20]), Timestamp(4)).into();
         rows.rows.apply(vec![Change { column: Column::Data, key, value: None }]);
         assert!(rows.scan_at(9, false).unwrap_err().0.contains("is missing"));
+    }
+
+    #[test]
+    fn a_scan_steps_through_large_values_until_it_has_to_skip_one() {
+        let mut rows = Counting::default();
+        (0..50).for_each(|key| rows.put(key, 1, 2 * STEPPED_BYTES_MAX));
+        rows.scan_at(9, false).unwrap();
+        assert_eq!(rows.seeks.take(), LOOKUPS + 1);
+        rows.put(39, 2, 2 * STEPPED_BYTES_MAX);
+        rows.scan_at(9, false).unwrap();
+        assert_eq!(rows.seeks.take(), LOOKUPS + 1 + 10);
     }
 
     #[test]
