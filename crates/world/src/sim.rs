@@ -44,6 +44,7 @@ struct State {
     bytes_left: Option<u64>,
     syncs: u64,
     bytes_written: u64,
+    bytes_read_ahead: u64,
     /// This many changes succeed before the power fails.
     changes_left: Option<u64>,
     /// The power fails when a file of this directory has been removed.
@@ -84,6 +85,7 @@ impl SimDisk {
             bytes_left: None,
             syncs: 0,
             bytes_written: 0,
+            bytes_read_ahead: 0,
             changes_left: None,
             fatal_removal: None,
             power_failed: false,
@@ -190,6 +192,12 @@ impl SimDisk {
     #[must_use]
     pub fn bytes_written(&self) -> u64 {
         self.state.lock().bytes_written
+    }
+
+    /// Number of bytes that were announced with [`File::read_ahead`].
+    #[must_use]
+    pub fn bytes_read_ahead(&self) -> u64 {
+        self.state.lock().bytes_read_ahead
     }
 }
 
@@ -397,6 +405,12 @@ impl File for SimFile {
         }
         body.seen.read(buffer, offset);
         Ok(())
+    }
+
+    fn read_ahead(&self, _offset: u64, len: u64) {
+        if let Ok((mut state, _)) = self.enter() {
+            state.bytes_read_ahead = state.bytes_read_ahead.saturating_add(len);
+        }
     }
 
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {

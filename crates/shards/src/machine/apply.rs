@@ -177,6 +177,9 @@ impl Applying<'_, '_> {
                 self.shared.undigested.add([self.id]);
             }
             Command::Expire { keys, now } => {
+                // Only the leader has read these rows recently.
+                let saved = self.shared.storage.saved();
+                keys.iter().for_each(|(column, key)| saved.prefetch(&self.record.layout.key(*column, key), false));
                 for (column, key) in keys {
                     if self
                         .row(column, &key)?

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use kontiki_txn::{Census, Fault};
+use kontiki_txn::{Census, Fault, Timestamp};
 
 use crate::api::{Column, Error, Span};
 use crate::serve::budget::Budgeted;
@@ -14,6 +14,8 @@ use crate::serve::routing::RequestContext;
 const ROWS_AT_A_TIME: usize = 2_048;
 /// The same in bytes. Earlier releases have stored long values in their versions.
 const BYTES_AT_A_TIME: usize = 1 << 20;
+/// One search for garbage looks at about this many rows.
+const SEARCHED_ROWS: usize = 512;
 
 type Page = Vec<(Bytes, Bytes)>;
 
@@ -33,6 +35,18 @@ fn read_page(source: &Budgeted, span: &Span) -> Result<(Page, Option<Span>), Fau
 }
 
 impl Core {
+    /// Runs [`kontiki_txn::find_garbage`] on a reader thread.
+    pub async fn find_garbage(
+        &self,
+        context: &RequestContext,
+        from: Bytes,
+        safe_point: Timestamp,
+    ) -> Result<(Vec<Bytes>, Option<Bytes>), Error> {
+        let source = Budgeted::new(self.rows(context, |_| ())?.0);
+        let search = move |source: &Budgeted| kontiki_txn::find_garbage(&source.rows, &from, safe_point, SEARCHED_ROWS);
+        self.read_from_disk(source, self.deadline(), search).await
+    }
+
     /// Counts the versions of a range. This needs no other replica, so a range that sleeps goes on sleeping.
     pub async fn census(&self, context: &RequestContext) -> Result<Census, Error> {
         let (rows, usage) = self.rows(context, |record| record.usage)?;

@@ -1,13 +1,15 @@
-//! Asks the disk for all rows of a read with several keys at once, so that a reader thread does not wait for one after the other.
+//! Asks the disk for all rows of a request with several keys at once, so that a reader thread does not wait for each in turn.
 
 use bytes::Bytes;
-use kontiki_txn::{Fault, Read, Rows, Snapshot, Timestamp};
+use kontiki_txn::{Fault, Read, Rows, Snapshot, Timestamp, key};
 
 use crate::api::Column;
 use crate::storage::RangeRows;
 
 /// Limit for the keys of a request that are fetched ahead.
 pub const KEYS_MAX: usize = 256;
+/// The same for version records, which are short.
+const RECORDS_MAX: usize = 8_192;
 
 /// Rows of which the long values are only asked for. They all seem to be empty.
 struct Rehearsal<'r>(&'r RangeRows);
@@ -26,9 +28,56 @@ impl Snapshot for Rehearsal<'_> {
     }
 }
 
-/// Which version a transaction reads is known only from the rules, so they are run once in advance.
+/// Fetches the newest versions of a request's keys, which the rules look at one after the other.
+pub fn prefetch_records(rows: &RangeRows, keys: &[&Bytes]) {
+    if keys.len() > 1 {
+        keys.iter().take(RECORDS_MAX).for_each(|key| rows.prefetch(Column::Write, &key::encode(key), true));
+    }
+}
+
+/// Which long values a transaction reads is known only from the rules, so they are run once in advance.
 pub fn prefetch_versions(rows: &RangeRows, read: &Read) {
-    if rows.view.may_block && matches!(read, Read::Get { keys, .. } if (2..=KEYS_MAX).contains(&keys.len())) {
-        drop(kontiki_txn::read(&Rehearsal(rows), read, Timestamp::ZERO));
+    if let Read::Get { keys, view } = read
+        && rows.view.may_block
+        && keys.len() > 1
+    {
+        prefetch_records(rows, &keys.iter().collect::<Vec<_>>());
+        let first = Read::Get { keys: keys.iter().take(KEYS_MAX).cloned().collect(), view: view.clone() };
+        drop(kontiki_txn::read(&Rehearsal(rows), &first, Timestamp::ZERO));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use std::sync::Arc;
+
+    use kontiki_txn::{Isolation, KeyChange, View};
+    use kontiki_world::{Random, SimDisk};
+
+    use super::*;
+    use crate::api::Span;
+    use crate::storage::Layout;
+    use crate::storage::tests::{noise, open};
+
+    #[test]
+    fn a_get_of_many_keys_fetches_all_their_versions_ahead() {
+        let (disk, random) = (SimDisk::new(1), &mut Random::new(1));
+        let storage = open(&disk);
+        let layout = Arc::new(Layout::new(storage.new_area().unwrap()));
+        let keys: Vec<Bytes> = (0..1_000_u32).map(|number| number.to_be_bytes().to_vec().into()).collect();
+        for key in keys.iter().cloned() {
+            // A value of this length is stored within its version.
+            let value = Some(noise(random, 200));
+            for row in (KeyChange { key, start: Timestamp(1), commit: Timestamp(2), value, previous: None }).rows() {
+                storage.writer().set(layout.key(row.column.into(), &row.key), row.value);
+            }
+        }
+        assert!(storage.save_all().unwrap());
+        let rows = RangeRows { view: storage.view(), layout, span: Span::default() };
+        let view = View { at: Timestamp(3), isolation: Isolation::Snapshot, resolved: vec![], committed: vec![] };
+        prefetch_versions(&rows, &Read::Get { keys, view });
+        assert!(disk.bytes_read_ahead() >= 1_000 * 200, "{}", disk.bytes_read_ahead());
     }
 }

@@ -25,7 +25,7 @@ use crate::serve::budget::{Budgeted, check_count};
 use crate::serve::consensus::{Latched, check_size};
 use crate::serve::core::Core;
 use crate::serve::headroom;
-use crate::serve::prefetch::prefetch_versions;
+use crate::serve::prefetch::{prefetch_records, prefetch_versions};
 use crate::serve::routing::RequestContext;
 use crate::storage::RangeRows;
 
@@ -193,7 +193,12 @@ impl Core {
         let latched = self.latch(context, &keys).await?;
         let (rows, bounds) = self.view_for_write(context, write, &latched, reads_at)?;
         let rows = Budgeted::for_keys(rows, keys);
-        let work = move |rows: &Budgeted, write: &Write| kontiki_txn::write(rows, write, bounds);
+        let work = move |source: &Budgeted, write: &Write| {
+            if source.rows.view.may_block {
+                prefetch_records(&source.rows, &write.keys());
+            }
+            kontiki_txn::write(source, write, bounds)
+        };
         let outcome = self.read_rows(rows, context.deadline, write, work).await?;
         // A repeated prewrite that finds its own locks or its commit changes nothing, and keeps its reply.
         if let Write::Prewrite(prewrite) = write

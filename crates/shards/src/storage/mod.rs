@@ -22,7 +22,7 @@ mod room;
 mod rows;
 mod sorted;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod unusable;
 mod view;
 
@@ -264,6 +264,11 @@ impl Storage {
         self.unsaved.load(Relaxed)
     }
 
+    /// True if half of the next checkpoint has accumulated while one is still being written.
+    pub fn is_checkpoint_behind(&self) -> bool {
+        self.frozen.load(Relaxed) > 0 && !self.is_stuck() && self.unsaved_bytes() >= self.checkpoint_bytes / 2
+    }
+
     /// Bytes of all changes since the start.
     pub fn changed_bytes(&self) -> u64 {
         self.changed.load(Relaxed)
@@ -383,7 +388,7 @@ impl Storage {
     fn write_frozen(&self, tree: &mut Tree, frozen: &Memtable, discarded: &[Piece]) -> Result<(), Error> {
         let parts = (self.frozen.load(Relaxed) * FLUSH_PARTS / self.checkpoint_bytes.max(1)).clamp(1, FLUSH_PARTS);
         let mut flush = tree.flush_in_parts(discarded, &frozen.cuts(parts as usize));
-        flush::write_parts(frozen, flush.parts(), self.flush_threads.load(Relaxed))?;
+        flush::write_parts(frozen, &self.saved(), flush.parts(), self.flush_threads.load(Relaxed))?;
         self.commit(flush)
     }
 

@@ -7,7 +7,7 @@ use kontiki_world::{FaultyDisk, Random, SimDisk};
 use super::*;
 use crate::api::{Column, Span};
 
-pub(super) fn open(disk: &SimDisk) -> Storage {
+pub(crate) fn open(disk: &SimDisk) -> Storage {
     disk.create_dir_all(Path::new("/store")).unwrap();
     disk.sync_dir(Path::new("/")).unwrap();
     open_on(disk.clone()).unwrap()
@@ -29,7 +29,7 @@ pub(super) fn compact(storage: &Storage) {
     }
 }
 
-fn noise(random: &mut Random, bytes: usize) -> Bytes {
+pub(crate) fn noise(random: &mut Random, bytes: usize) -> Bytes {
     (0..bytes).map(|_| random.below(256) as u8).collect()
 }
 
@@ -313,4 +313,32 @@ fn a_conversion_that_has_no_room_does_not_begin() {
     assert!(disk.list(Path::new("/store/tables")).unwrap().is_empty());
     disk.full(Some(2 << 20));
     assert!(all_rows(&open_on(disk).unwrap()) == rows);
+}
+
+#[test]
+fn a_checkpoint_fetches_deleted_rows_ahead() {
+    let (disk, random) = (SimDisk::new(1), &mut Random::new(1));
+    let storage = open(&disk);
+    let area = storage.new_area().unwrap();
+    let keys = || (0..600_u32).map(|number| row_key(area, Column::Plain, &number.to_be_bytes()));
+    keys().for_each(|key| storage.writer().set(key, Some(noise(random, 4_000))));
+    assert!(storage.save_all().unwrap());
+    keys().for_each(|key| storage.writer().set(key, None));
+    assert!(storage.save_all().unwrap());
+    assert!(disk.bytes_read_ahead() >= 600 * 4_000, "{}", disk.bytes_read_ahead());
+}
+
+#[test]
+fn a_checkpoint_is_behind_if_half_of_the_next_one_has_accumulated() {
+    let storage = open(&SimDisk::new(1));
+    let key = row_key(storage.new_area().unwrap(), Column::Plain, b"key");
+    let write_half = || storage.writer().set(key.clone(), Some(vec![0; storage.checkpoint_bytes as usize / 2].into()));
+    write_half();
+    assert!(!storage.is_checkpoint_behind(), "none is being written");
+    storage.freeze();
+    assert!(!storage.is_checkpoint_behind());
+    write_half();
+    assert!(storage.is_checkpoint_behind());
+    assert!(storage.save_all().unwrap());
+    assert!(!storage.is_checkpoint_behind());
 }

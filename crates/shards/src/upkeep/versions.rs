@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kontiki_txn::{Census, Timestamp, Write, find_garbage};
+use kontiki_txn::{Census, Timestamp, Write, key};
 
 use crate::api::{Error, RESTORE_MARK, RangeId};
 use crate::jobs::{Job, Obstacle};
@@ -18,8 +18,8 @@ use crate::serve::core::Core;
 use crate::serve::routing::RequestContext;
 use crate::upkeep::deleted_keyspaces;
 
-/// The search pauses after so many rows.
-const ROWS_AT_A_TIME: usize = 512;
+/// How long the collection waits before it checks again whether the checkpoint has caught up.
+const CHECKPOINT_POLL: Duration = Duration::from_millis(20);
 
 /// A round takes no more censuses that only the status needs when it has read ranges with so many bytes.
 const CENSUS_BYTES_MAX: u64 = 64 << 20;
@@ -96,9 +96,15 @@ async fn collect(core: &Core, context: &RequestContext, safe_point: Timestamp) -
     let mut from = Bytes::new();
     loop {
         core.jobs.round(Job::Versions);
-        let found = find_garbage(&core.rows(context, |_| ())?.0, &from, safe_point, ROWS_AT_A_TIME);
-        let (keys, next) = found.map_err(|fault| core.fail(fault))?;
-        if !keys.is_empty() {
+        // Deletions are not throttled, and a full memtable would stop the clients' writes too.
+        if core.storage.is_checkpoint_behind() {
+            core.pause(CHECKPOINT_POLL).await;
+            continue;
+        }
+        let (keys, next) = core.find_garbage(context, from.clone(), safe_point).await?;
+        if let Some(first) = keys.first() {
+            // A search from any earlier key would step over all rows that have been deleted since that key.
+            from = key::encode(first).into();
             let before = core.counts.collected.load(Relaxed);
             core.write(&core.renewed(context), &Write::CollectGarbage { keys }).await?;
             if core.counts.collected.load(Relaxed) > before {
