@@ -111,6 +111,8 @@ pub struct Link {
     pub stop_reason: watch::Sender<Option<StopReason>>,
     /// True if the next checkpoint should rewrite the state file, to make it as small as possible.
     pub shrink_wanted: AtomicBool,
+    /// True if the file should be rewritten only if that gains something, which is known once history has been removed.
+    pub shrink_if_gainful: AtomicBool,
     /// The most bytes that were in use at a checkpoint since the file was rewritten. `u64::MAX` before the first rewrite.
     pub peak_bytes: AtomicU64,
     /// True if the state could not be read at the start, and is not complete again. Readers see an empty or partial
@@ -209,6 +211,7 @@ impl Link {
             levels: OnceLock::new(),
             stop_reason: watch::Sender::new(None),
             shrink_wanted: AtomicBool::new(false),
+            shrink_if_gainful: AtomicBool::new(false),
             peak_bytes: AtomicU64::new(u64::MAX),
             stateless: AtomicBool::new(false),
             conflicts: Mutex::default(),
@@ -322,6 +325,22 @@ impl Link {
     /// Creates a stream for a client's watches. `failed` receives errors of the state.
     pub fn watch_stream(&self, clock: Arc<dyn Clock>, progress_interval: Duration, failed: OnError) -> WatchStream {
         WatchStream::new(self.hub.clone(), self.current.clone(), clock, progress_interval, failed)
+    }
+
+    /// True if somebody waits for history before `compacted` to be removed from this state. A reader cannot supply that
+    /// revision: during a standby's copy, it reports a later one, which no sweep would reach.
+    pub fn awaits_sweep(&self, state: &Reader, compacted: i64) -> bool {
+        state.swept() < self.sweep_wanted.load(Relaxed).min(compacted)
+    }
+
+    /// Turns [`Link::shrink_if_gainful`] into a defragmentation or drops it, unless it is too early to tell.
+    pub fn decide_on_shrinking(&self, state: &Reader, compacted: i64) {
+        if self.awaits_sweep(state, compacted) || !self.shrink_if_gainful.swap(false, Relaxed) {
+            return;
+        }
+        if state.size().1 < self.peak_bytes.load(Relaxed) / 8 * 7 {
+            self.shrink_wanted.store(true, Relaxed);
+        }
     }
 
     /// A reader of the current state.

@@ -263,7 +263,7 @@ impl StoreMachine {
     }
 
     fn is_sweep_awaited(&self) -> bool {
-        self.kv.reader().swept() < self.link.sweep_wanted.load(Relaxed).min(self.kv.compacted())
+        self.link.awaits_sweep(&self.kv.reader(), self.kv.compacted())
     }
 
     /// Each checkpoint removes a part of the compacted data from the file. If nothing is written, there are no
@@ -368,6 +368,7 @@ impl StateMachine for StoreMachine {
         if let Some(shrinking) = done.shrinking {
             self.finish_shrinking_step(shrinking);
         }
+        self.link.decide_on_shrinking(&self.kv.reader(), self.kv.compacted());
         self.serve_snapshot_requests();
         Ok(())
     }

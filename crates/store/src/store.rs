@@ -297,10 +297,13 @@ impl Store {
         self.0.link.shrink_wanted.store(true, Relaxed);
     }
 
-    /// False if the file has been [defragmented](Store::defragment), and less than an eighth of its data has been removed since.
-    #[must_use]
-    pub fn may_gain_from_defragmenting(&self) -> bool {
-        self.reader().size().1 < self.0.link.peak_bytes.load(Relaxed) / 8 * 7
+    /// Like [`Store::defragment`], unless the file has been defragmented and less than an eighth of its data has been
+    /// compacted since.
+    pub fn defragment_if_gainful(&self) {
+        let (link, reader) = (&self.0.link, self.reader());
+        link.sweep_wanted.fetch_max(reader.compacted(), Relaxed);
+        link.shrink_if_gainful.store(true, Relaxed);
+        link.decide_on_shrinking(&reader, reader.compacted());
     }
 
     /// Checks that this member has a state that can be read without asking the leader.

@@ -61,7 +61,9 @@ pub(crate) fn status_with_duties(server: &Server) -> MemberStatus {
 /// compactions free is also reused without it. As in etcd, the response has no header.
 pub(crate) fn defragment(server: &Server) -> rpc::DefragmentResponse {
     // All tenants share one thread for this and for their checkpoints, so they may use it only if it gains something.
-    if server.tenant.is_none() || server.store.may_gain_from_defragmenting() {
+    if server.tenant.is_some() {
+        server.store.defragment_if_gainful();
+    } else {
         server.store.defragment();
     }
     rpc::DefragmentResponse { header: None }

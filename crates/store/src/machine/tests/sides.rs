@@ -350,6 +350,23 @@ fn a_defragmentation_does_not_copy_compacted_history() {
 }
 
 #[test]
+fn the_gain_of_a_defragmentation_is_judged_after_the_compacted_history_is_removed() {
+    for (revision, is_gainful) in [(10, false), (1_000, true)] {
+        let Member { mut machine, _dir, .. } = member(1);
+        machine.apply((1..=1_000).map(|index| entry(index, &put("k", "v"))).collect()).unwrap();
+        assert!(defragment(&mut machine));
+        machine.apply(vec![entry(1_001, &Command::Compact { revision })]).unwrap();
+        machine.link.sweep_wanted.store(revision, Relaxed);
+        machine.link.shrink_if_gainful.store(true, Relaxed);
+        machine.link.decide_on_shrinking(&machine.kv.reader(), revision);
+        let done = checkpoint(&mut machine).unwrap();
+        machine.finish_checkpoint(done).unwrap();
+        assert_eq!(machine.is_shrinking(), is_gainful);
+        assert!(!machine.link.shrink_if_gainful.load(Relaxed));
+    }
+}
+
+#[test]
 fn a_request_during_a_defragmentation_gets_another_one() {
     let Member { mut machine, _dir, .. } = member(1);
     fill(&mut machine);
