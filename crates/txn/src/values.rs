@@ -15,6 +15,8 @@ const STEPS_MAX: usize = 12;
 /// Stepping over a longer value costs more than a lookup. A scan that has to skip one looks up all further
 /// values. Until then it keeps its iterator, which reads ahead.
 const STEPPED_BYTES_MAX: usize = 8 << 10;
+/// Reading ahead gains little for longer values, and an iterator also reads their deleted versions until those are compacted.
+const MATCHED_BYTES_MAX: usize = 64 << 10;
 
 /// A position in [`Column::Data`] that follows a scan.
 pub(crate) struct Values<'a> {
@@ -25,19 +27,19 @@ pub(crate) struct Values<'a> {
     /// The rows after the last value.
     rows: Option<Rows<'a>>,
     count: usize,
-    has_skipped_large: bool,
+    prefers_lookups: bool,
 }
 
 impl<'a> Values<'a> {
     pub fn new(snapshot: &'a dyn Snapshot, start: &'a [u8], end: &'a [u8], reverse: bool) -> Values<'a> {
-        Values { snapshot, start, end, reverse, rows: None, count: 0, has_skipped_large: false }
+        Values { snapshot, start, end, reverse, rows: None, count: 0, prefers_lookups: false }
     }
 
     /// The long value that a transaction has written to a key. Keys should come in the order of the scan.
     pub fn get(&mut self, entry: &Entry<'_>, transaction: Timestamp) -> Result<Bytes, Fault> {
         self.count += 1;
         let mut found = self.step_to(&entry.encoded, transaction)?;
-        if found.is_none() && self.count > LOOKUPS && !self.has_skipped_large {
+        if found.is_none() && self.count > LOOKUPS && !self.prefers_lookups {
             self.seek(record::stamped(&entry.encoded, transaction));
             found = self.step_to(&entry.encoded, transaction)?;
         }
@@ -46,7 +48,9 @@ impl<'a> Values<'a> {
             return Ok(value);
         }
         // This also reports a value that is missing.
-        entry.value(transaction, None)
+        let value = entry.value(transaction, None)?;
+        self.prefers_lookups |= value.len() > MATCHED_BYTES_MAX;
+        Ok(value)
     }
 
     fn seek(&mut self, mut row_key: Vec<u8>) {
@@ -62,14 +66,15 @@ impl<'a> Values<'a> {
     fn step_to(&mut self, encoded: &[u8], transaction: Timestamp) -> Result<Option<Bytes>, Fault> {
         let Some(rows) = &mut self.rows else { return Ok(None) };
         for _ in 0..=STEPS_MAX {
-            if self.has_skipped_large {
+            if self.prefers_lookups {
                 break;
             }
             let Some((row_key, value)) = rows.next().transpose()? else { break };
             if record::split(&row_key)? == (encoded, transaction) {
+                self.prefers_lookups = value.len() > MATCHED_BYTES_MAX;
                 return Ok(Some(value));
             }
-            self.has_skipped_large = value.len() > STEPPED_BYTES_MAX;
+            self.prefers_lookups = value.len() > STEPPED_BYTES_MAX;
         }
         Ok(None)
     }
@@ -161,6 +166,9 @@ mod tests {
         rows.put(39, 2, 2 * STEPPED_BYTES_MAX);
         rows.scan_at(9, false).unwrap();
         assert_eq!(rows.seeks.take(), LOOKUPS + 1 + 10);
+        rows.put(19, 2, 2 * MATCHED_BYTES_MAX);
+        rows.scan_at(9, false).unwrap();
+        assert_eq!(rows.seeks.take(), LOOKUPS + 1 + 30);
     }
 
     #[test]

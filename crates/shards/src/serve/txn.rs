@@ -194,7 +194,8 @@ impl Core {
         let (rows, bounds) = self.view_for_write(context, write, &latched, reads_at)?;
         let rows = Budgeted::for_keys(rows, keys);
         let work = move |source: &Budgeted, write: &Write| {
-            if source.rows.view.may_block {
+            // The other writes mostly look at locks, which are recent.
+            if source.rows.view.may_block && matches!(write, Write::Prewrite(_) | Write::Acquire(_)) {
                 prefetch_records(&source.rows, &write.keys());
             }
             kontiki_txn::write(source, write, bounds)

@@ -97,9 +97,8 @@ async fn collect(core: &Core, context: &RequestContext, safe_point: Timestamp) -
     loop {
         core.jobs.round(Job::Versions);
         // Deletions are not throttled, and a full memtable would stop the clients' writes too.
-        if core.storage.is_checkpoint_behind() {
+        while core.storage.is_checkpoint_behind() {
             core.pause(CHECKPOINT_POLL).await;
-            continue;
         }
         let (keys, next) = core.find_garbage(context, from.clone(), safe_point).await?;
         if let Some(first) = keys.first() {
