@@ -53,7 +53,7 @@ mod tests {
 
     use std::sync::Arc;
 
-    use kontiki_txn::{Isolation, KeyChange, View};
+    use kontiki_txn::{Isolation, View};
     use kontiki_world::{Random, SimDisk};
 
     use super::*;
@@ -67,12 +67,10 @@ mod tests {
         let storage = open(&disk);
         let layout = Arc::new(Layout::new(storage.new_area().unwrap()));
         let keys: Vec<Bytes> = (0..1_000_u32).map(|number| number.to_be_bytes().to_vec().into()).collect();
-        for key in keys.iter().cloned() {
-            // A value of this length is stored within its version.
-            let value = Some(noise(random, 200));
-            for row in (KeyChange { key, start: Timestamp(1), commit: Timestamp(2), value, previous: None }).rows() {
-                storage.writer().set(layout.key(row.column.into(), &row.key), row.value);
-            }
+        for key in &keys {
+            // Prefetching looks only at the keys of the rows.
+            let row_key = [key::encode(key), vec![0; 8]].concat();
+            storage.writer().set(layout.key(Column::Write, &row_key), Some(noise(random, 200)));
         }
         assert!(storage.save_all().unwrap());
         let rows = RangeRows { view: storage.view(), layout, span: Span::default() };
