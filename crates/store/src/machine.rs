@@ -48,9 +48,6 @@ const SCRUB_BYTES: u64 = 1 << 20;
 /// How often to look for clients that have waited too long.
 const LOOKS_EVERY: Duration = Duration::from_millis(250);
 
-/// How often a checkpoint is made only to remove compacted data from the file.
-const SWEEP_PAUSE: Duration = Duration::from_secs(1);
-
 /// Frees data that a checkpoint has replaced. That takes too long for the engine's thread.
 pub type Discard = Box<dyn Fn(Retired) + Send>;
 
@@ -254,25 +251,6 @@ impl StoreMachine {
             self.link.replace_reader(self.kv.reader());
         }
         true
-    }
-
-    /// True if a checkpoint should be made to remove compacted data: because it is time, or because a client waits for
-    /// it.
-    fn wants_sweep(&self) -> bool {
-        self.sweep_due || self.is_sweep_awaited()
-    }
-
-    fn is_sweep_awaited(&self) -> bool {
-        self.link.awaits_sweep(&self.kv.reader(), self.kv.compacted())
-    }
-
-    /// Each checkpoint removes a part of the compacted data from the file. If nothing is written, there are no
-    /// checkpoints, so this requests some.
-    fn go_on_sweeping(&mut self, now: Duration) {
-        if now.saturating_sub(self.sweep_looked) >= SWEEP_PAUSE {
-            self.sweep_looked = now;
-            self.sweep_due = self.kv.reader().swept() < self.kv.compacted() && !self.options.state.full();
-        }
     }
 
     /// Gives clients the snapshots that they wait for, unless the state is being repaired.
@@ -700,5 +678,6 @@ mod rests;
 mod shrinking;
 pub(crate) mod snapshot_requests;
 mod standby;
+mod sweeping;
 #[cfg(test)]
 mod tests;
