@@ -168,6 +168,10 @@ fn add_results(report: &mut Report, results: &Results, time: Duration) {
 }
 
 fn is_sustained(results: &Results) -> bool {
+    // The p99 of no writes is zero.
+    if results.writes.is_empty() {
+        return false;
+    }
     let write_p99 = Duration::from_nanos(results.writes.value_at_quantile(0.99));
     let is_complete =
         results.errors == 0 && results.not_sent == 0 && results.events_received >= results.events_expected;
@@ -188,6 +192,7 @@ mod tests {
     fn a_slow_short_or_incomplete_run_is_not_sustained() {
         assert!(is_sustained(&results(90)));
         assert!(!is_sustained(&results(110)));
+        assert!(!is_sustained(&Results { compactions: 3, ..Results::default() }));
         assert!(!is_sustained(&Results { compactions: 2, ..results(90) }));
         assert!(!is_sustained(&Results { errors: 1, ..results(90) }));
         assert!(!is_sustained(&Results { not_sent: 1, ..results(90) }));
