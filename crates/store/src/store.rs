@@ -300,9 +300,11 @@ impl Store {
     /// Like [`Store::defragment`], unless the file has been defragmented and less than an eighth of its data has been
     /// compacted since.
     pub fn defragment_if_gainful(&self) {
-        let (link, reader) = (&self.0.link, self.reader());
+        let link = &self.0.link;
+        let reader = self.reader();
         link.sweep_wanted.fetch_max(reader.compacted(), Relaxed);
         link.shrink_if_gainful.store(true, Relaxed);
+        // If the reader's revision is too late, that only leaves the decision to the next checkpoint.
         link.decide_on_shrinking(&reader, reader.compacted());
     }
 

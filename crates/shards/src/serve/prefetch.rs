@@ -62,8 +62,9 @@ mod tests {
     use crate::storage::tests::{noise, open};
 
     #[test]
-    fn a_get_of_many_keys_fetches_all_their_versions_ahead() {
-        let (disk, random) = (SimDisk::new(1), &mut Random::new(1));
+    fn a_get_of_many_keys_fetches_version_records_ahead() {
+        let disk = SimDisk::new(1);
+        let random = &mut Random::new(1);
         let storage = open(&disk);
         let layout = Arc::new(Layout::new(storage.new_area().unwrap()));
         let keys: Vec<Bytes> = (0..1_000_u32).map(|number| number.to_be_bytes().to_vec().into()).collect();

@@ -317,7 +317,8 @@ fn a_conversion_that_has_no_room_does_not_begin() {
 
 #[test]
 fn a_checkpoint_fetches_deleted_rows_ahead() {
-    let (disk, random) = (SimDisk::new(1), &mut Random::new(1));
+    let disk = SimDisk::new(1);
+    let random = &mut Random::new(1);
     let storage = open(&disk);
     let area = storage.new_area().unwrap();
     let keys = || (0..600_u32).map(|number| row_key(area, Column::Plain, &number.to_be_bytes()));
