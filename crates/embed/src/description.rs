@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::schema::{Comparison, Schema};
 
-const ADVICE: &str = "The only compatible change of structure is a new variant at the end of an enum. Undo the change, or \
-                      keep the old type and raise StateMachine::VERSION";
+const ADVICE: &str = "The only compatible way to change a type is to add a variant at the end of an enum. Undo the \
+                      change, or keep the old type and raise StateMachine::VERSION";
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Description {
@@ -86,8 +86,8 @@ impl Description {
             Some(_) => return self.conflict(written),
         };
         Some(format!(
-            "the cluster has agreed on {lacking}, which this release cannot decode. Run a release that can; \
-             Builder::hold_feature_level keeps a rollback possible during an upgrade"
+            "the cluster has agreed on {lacking}, which this release cannot decode. Run a newer release. To be able to \
+             roll back future upgrades, use Builder::hold_feature_level"
         ))
     }
 }

@@ -251,8 +251,8 @@ pub fn first_index(last_known: Index, now_ms: u64) -> Index {
     let by_clock = Index(now_ms.saturating_mul(1_000));
     if by_clock <= last_known {
         tracing::warn!(
-            "this node's clock is behind the time of an earlier import or forced recovery, so indexes and fencing tokens \
-             may repeat those of lost commands"
+            "this node's clock is behind the time of an earlier import or forced recovery, so the indexes and fencing \
+             tokens of lost commands may be reused"
         );
     }
     last_known.next().max(by_clock)

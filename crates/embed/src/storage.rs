@@ -260,7 +260,7 @@ fn identify(
     {
         tracing::warn!(
             former = former.member.0,
-            "the data directory's former member never received data; replacing it"
+            "reusing the data directory of another member that never received any data"
         );
         unused::remove(&**disk, dir).map_err(io("empty", dir.display()))?;
         found = None;

@@ -95,8 +95,8 @@ pub fn check(disk: &dyn Disk, dir: &Path, level: &LevelRecord, described: &Descr
     let history = History::read(disk, &path).map_err(|problem| match problem {
         Problem::Io(source) => io("open", path.display())(source),
         problem => StartError::Storage(format!(
-            "{} {problem}: this file describes the application's types. Make sure that this is the release that last \
-             ran on the directory, then delete the file and restart",
+            "{} {problem}: this file describes the application's types. Make sure that you are running the release \
+             that last used this data directory, then delete the file and restart",
             path.display()
         )),
     })?;

@@ -148,7 +148,7 @@ fn chosen_profile(line: &Line<'_>) -> Result<Option<Profile>, Failure> {
         return Ok(Some(Profile { store: None, values }));
     }
     let Some((path, _)) = line.value("profile").filter(|(path, _)| !path.is_empty()) else { return Ok(None) };
-    read(path).map(Some).map_err(|failure| failure.advising(Some(format!("The path is from {VARIABLE}."))))
+    read(path).map(Some).map_err(|failure| failure.advising(Some(format!("The path is set by {VARIABLE}."))))
 }
 
 /// The flags that the profile can supply to this command.

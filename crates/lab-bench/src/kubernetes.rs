@@ -63,7 +63,7 @@ fn settle(args: &BenchArgs) -> Result<Plan, Failure> {
     }
     if args.prefix == "/" {
         return Err(Failure::arguments(
-            "--prefix / would put the objects among those of a real API server, in /registry/",
+            "--prefix / would write to /registry/, where Kubernetes stores its objects: choose another prefix",
         ));
     }
     if args.connections == Some(0) {

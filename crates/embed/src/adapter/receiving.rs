@@ -90,8 +90,9 @@ impl<M: BatchMachine> Receiving<M> {
         tracing::error!(
             group = group.0,
             index = lacking.index,
-            "discarded a snapshot that lacks a command which is committed here: the other members run on older copies \
-             of their data, or this member has missed too many leader changes and must be replaced"
+            "discarded a snapshot that lacks a command committed on this member: either the other members were \
+             started from older copies of their data, or this member has missed too many leader changes and must be \
+             replaced"
         );
         *self.fork.lock() = Some(Index(lacking.index));
         false

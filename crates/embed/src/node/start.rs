@@ -140,7 +140,7 @@ impl<M: BatchMachine> Builder<M> {
         let listener = self.listen.as_deref().map(bind).transpose()?;
         let address = listener.as_ref().and_then(|listener| listener.local_addr().ok());
         if let Some(address) = address.filter(|address| tls.is_none() && !address.ip().is_loopback()) {
-            tracing::warn!(%address, "listening without TLS: whoever can reach this address can take part in the cluster");
+            tracing::warn!(%address, "listening without TLS: anyone who can reach this address can act as a member");
         }
         Ok(Prepared { machines, opened, port: Port { listener, tls, addresses } })
     }

@@ -168,8 +168,8 @@ fn check_unused(states: &States, group: GroupId, stored: Stored) -> Result<(), S
     for checkpoint in states.open_each(group, stored) {
         let unreadable = |Unusable { path, problem }| {
             StartError::Storage(format!(
-                "{} {problem}. It may be all that is left of group {}, which the log does not know: make the file \
-                 readable, or move it out of the data directory if this node never had data of that group",
+                "{} {problem}. It may be all that is left of group {}, which is not in the Raft log: make the file \
+                 readable, or move it out of the data directory if this node never stored data for that group",
                 path.display(),
                 group.0
             ))

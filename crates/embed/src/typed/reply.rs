@@ -65,7 +65,7 @@ pub fn decode_command<M: StateMachine>(bytes: &[u8]) -> Result<M::Command, Failu
         return M::convert(&encoded);
     }
     encoded.decode().map_err(|error| {
-        format!("cannot decode the command ({error}): upgrade this member to the application that proposed it").into()
+        format!("cannot decode the command ({error}): upgrade this member to the proposer's application version").into()
     })
 }
 
@@ -101,10 +101,10 @@ pub fn decode_result<M: StateMachine>(bytes: &[u8]) -> ProposeResult<M> {
     let decoded = match bytes.split_first_chunk() {
         Some((&RESULT, rest)) => match rest.strip_prefix(&M::VERSION.to_le_bytes()) {
             Some(result) => whole(result).map_err(|error| Cause::new(RoundTrip(error))),
-            None => Err(Cause::new("the session has kept a result from another version of the application")),
+            None => Err(Cause::new("the session's cached result is from another version of the application")),
         },
         Some((&UNENCODABLE, reason)) => Err(Cause::new(RoundTrip(String::from_utf8_lossy(reason).into()))),
-        _ => Err(Cause::new("the session has kept a result from the byte-level API")),
+        _ => Err(Cause::new("the session's cached result is from the byte-level API")),
     };
     match decoded {
         Ok((index, Ok(output))) => Ok(Reply { output, index }),

@@ -136,7 +136,7 @@ async fn serve(entered: Entered, port: &Port) {
         () = serving => {}
         reason = arrival.trust.withdrawn() => tracing::warn!(%reason, "closed a client connection"),
         () = arrival.streams.eviction.requested() => {
-            tracing::info!("closed a connection whose unread responses hold up its tenant's other clients");
+            tracing::info!("closed a connection whose unread responses were blocking the tenant's other clients");
         }
     }
 }

@@ -136,7 +136,7 @@ pub enum TopError {
         allowed: RangeInclusive<u16>,
     },
     /// The limit for concurrent samples is reached.
-    #[error("too many samples are in progress; try again later")]
+    #[error("too many traffic samples are in progress; try again later")]
     Busy,
 }
 

@@ -105,7 +105,7 @@ fn judge_probe(writer: StoreId, answers: Answers) -> Result<Sharing, BackupError
                 return Err(BackupError::NotShared { writer, other, destination });
             }
             Some(_) | None => {
-                tracing::warn!(store = other.0, ?outcome, "cannot check that a store sees the backup destination");
+                tracing::warn!(store = other.0, ?outcome, "cannot verify that a store shares the backup destination");
                 sharing = Sharing::Unknown;
             }
         }

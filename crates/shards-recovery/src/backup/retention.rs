@@ -91,7 +91,7 @@ fn is_restorable(repository: &Repository, backup: &Backup, layers: &Layers) -> b
         Err(BackupError::Destination(error)) if error.is_archived() => return true,
         Err(problem) => problem,
     };
-    tracing::warn!(%problem, "a backup may not be restorable, so it does not replace an older one");
+    tracing::warn!(%problem, "a backup may not be restorable, so an older backup is being kept");
     false
 }
 

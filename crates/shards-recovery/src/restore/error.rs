@@ -223,13 +223,13 @@ impl RestoreError {
                 )
             }
             RestoreError::KeyspaceRestoreEnded => {
-                "The keyspace keeps what this restore has written. If another restore has finished in the meantime, \
-                 repeat that one, because this restore's last write may have come after it."
+                "The data that this restore wrote remains in the keyspace. If another restore has finished in the \
+                 meantime, run that restore again, because this restore may have overwritten some of its data."
                     .to_owned()
             }
             RestoreError::FinishedElsewhere => {
-                "Use the cluster as it is. If its permissions or limits have been changed since, check them, because \
-                 this run may have restored one of them again."
+                "The cluster is ready to use. If you changed any permissions or limits after the other run finished, \
+                 check them, because this run may have reset one of them to its value in the backup."
                     .to_owned()
             }
             RestoreError::TakenOver

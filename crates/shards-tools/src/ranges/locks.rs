@@ -193,8 +193,9 @@ pub async fn collect_garbage(cluster: &Cluster, keep: Duration, by_timestamps: b
         }
         Ordering::Less if policy.promised(Scope::All).is_some() || policy.has_keyspace_level_gc(Scope::All) => format!(
             "The cluster-wide safe point advanced only to {at}, because a keyspace or a service keeps versions for \
-             longer. `kontiki ranges keyspace list` shows the safe point of each keyspace. A keyspace's retention period \
-             does not end in the first hour of a store that has no other store's clock to compare with."
+             longer. `kontiki ranges keyspace list` shows the safe point of each keyspace. If a store cannot compare \
+             its clock with another store's, it keeps the old versions of keyspaces with a retention period for the \
+             first hour after startup."
         ),
         Ordering::Less => format!("The safe point advanced only to {at}, because a service is holding it back."),
     };

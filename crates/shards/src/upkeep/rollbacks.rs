@@ -94,6 +94,7 @@ fn is_removed(core: &Core, store: StoreId) -> bool {
 async fn close(core: &Core, store: StoreId) -> Result<(), Error> {
     core.record_discontinuity(Span::default(), DiscontinuityCause::ForcedRecovery, core.deadline()).await?;
     core.update(Update::DeleteSettings(Span::only(&Policy::rollback_key(store))), core.deadline()).await?;
-    tracing::info!(%store, "a store's older data can no longer lose writes, so change feeds and backups can resume");
+    tracing::info!(%store, "a store that was started with --accept-older-data has caught up or was removed; \
+        change feeds and backups can resume");
     Ok(())
 }

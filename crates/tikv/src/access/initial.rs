@@ -26,8 +26,8 @@ pub(crate) async fn grant(server: Arc<Server>) {
     // Each attempt reads the policy again, so that a late one does not undo a revocation.
     while until_decidable(&server).await.rights.is_empty() {
         match server.client.decide(&Decision::Grant(name.clone(), Right::Steer)).await {
-            Ok(()) => return tracing::info!(name, "turned access control on, as --initial-admin requests"),
-            Err(error) => tracing::debug!(%error, "retrying to grant the permission of --initial-admin"),
+            Ok(()) => return tracing::info!(name, "turned access control on because --initial-admin is set"),
+            Err(error) => tracing::debug!(%error, "cannot grant admin permission to --initial-admin; retrying"),
         }
         tokio::time::sleep(RETRY_PAUSE).await;
     }

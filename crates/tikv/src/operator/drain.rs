@@ -66,7 +66,8 @@ pub fn check_room(status: &ClusterStatus, store: StoreId) -> Result<(), Finding>
     let (wanted, left) = (count(status.replicas, "replica"), count(others, "serving store"));
     let lower = if others > 0 { format!(", or run `kontiki ranges replicas {others}`") } else { String::new() };
     let later = if is_up(status, store) {
-        " This is not required for draining a store that has been down for several seconds."
+        " If the store has just gone down, wait several seconds and try again: a store that is down can be drained \
+         without adding another store first."
     } else {
         ""
     };

@@ -41,7 +41,7 @@ pub async fn keyspace(
         );
     }
     if args.replace && chosen.at != chosen.backup.at {
-        eprintln!("Raw keys have no history, so they return to the backup of {}.", time(chosen.backup.at));
+        eprintln!("Raw keys are not versioned, so they are restored as of {}.", time(chosen.backup.at));
     }
     eprintln!(
         "Restoring into keyspace {shown}. If this is interrupted, run the command again with {}.",

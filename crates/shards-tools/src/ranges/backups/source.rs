@@ -200,8 +200,9 @@ async fn ambiguous(found: &[Catalog]) -> Failure {
         ));
     }
     let advice = "A cluster starts a new branch when it does not descend from the existing backups: it is a clone, its \
-                  disks were rolled back, or a forced recovery has separated it from the stores that wrote them. A cluster \
-                  that is still running names its directory in `kontiki ranges backups now`.";
+                  disks were rolled back, or a forced recovery has separated it from the stores that wrote them. If \
+                  the cluster is still running, the output of `kontiki ranges backups now` shows which directory it \
+                  writes to.";
     Failure::error(format!("the backups of this cluster have several branches, so choose one:{choices}"))
         .advising(Some(advice.to_owned()))
 }

@@ -67,8 +67,8 @@ impl Report {
         );
         let advice = match (&self.corrected, self.has_raw_keys) {
             (None, _) => "To make the destination equal to the source, use --replace instead of --verify-only.",
-            (Some(_), true) => "Stop the writers of both clusters, and run the command again with --replace.",
-            (Some(_), false) => "Stop the destination's writers, and run the command again with --replace.",
+            (Some(_), true) => "Stop all writes to both clusters, and run the command again with --replace.",
+            (Some(_), false) => "Stop all writes to the destination, and run the command again with --replace.",
         };
         Some(Failure::error(text).advising(Some(advice.to_owned())))
     }

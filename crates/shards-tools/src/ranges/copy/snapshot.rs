@@ -42,8 +42,8 @@ impl<'c> Snapshot<'c> {
         if !self.is_needed || !retrying(self.patience, is_hidden).await.map_err(failed)? {
             return Ok(());
         }
-        let text = "the source keyspace collects its own garbage, and this version of PD cannot report its safe point, \
-            so the copy could miss keys";
+        let text = "the source keyspace uses keyspace-level garbage collection, and this version of PD cannot report \
+            its safe point, so the copy could miss keys";
         let advice =
             "Stop the keyspace's garbage collection until the copy has finished, and pass --assume-gc-stopped.";
         Err(Failure::error(text).advising(Some(advice.to_owned())))
@@ -96,7 +96,8 @@ impl<'c> Snapshot<'c> {
             self.at
         );
         let advice = "A client has advanced the safe point despite the service safe point. Turn off that client's \
-            garbage collection, and run the command again. To correct a copy, add --replace.";
+            garbage collection, and run the command again. If you were copying keys, add --replace to correct the \
+            destination.";
         Err(Failure::error(text).advising(Some(advice.to_owned())))
     }
 }

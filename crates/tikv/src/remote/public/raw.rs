@@ -26,7 +26,7 @@ impl TikvCluster {
             return Ok(true); // API version 2 always has them
         }
         let first = self.locate(bytes::Bytes::new()).await?.pop();
-        let first = first.ok_or_else(|| Error::Unavailable("PD does not know the first region".to_owned()))?;
+        let first = first.ok_or_else(|| Error::Unavailable("PD did not return the first region".to_owned()))?;
         let replica = self.leader_of(target(&first)).await?;
         // The protocol has no call for this question. A put without keys cannot change anything, and its error is the answer.
         let request =

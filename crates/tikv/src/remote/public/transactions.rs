@@ -183,7 +183,7 @@ fn status(response: pb::CheckTxnStatusResponse) -> Result<Reply, Error> {
         (None, _) if response.commit_version != 0 => Status::Committed(Timestamp(response.commit_version)),
         (None, _) if response.lock_ttl != 0 => {
             return Err(Error::Invalid(
-                "this version of TiKV is too old: it does not describe primary locks".to_owned(),
+                "this version of TiKV is too old: it does not return the details of primary locks".to_owned(),
             ));
         }
         (None, Action::NoAction | Action::MinCommitTsPushed) => Status::RolledBack,
