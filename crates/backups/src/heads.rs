@@ -138,7 +138,7 @@ impl<'d> Heads<'d> {
             self.destination.write(&listed.path_for(&self.path, &head), b"\n")?;
         }
         let problem =
-            std::io::Error::other("the files that were written do not appear in the listing, or others replace them");
+            std::io::Error::other("newly written files are missing from the listing, or keep being overwritten");
         Err(DestinationError::failed("update", self.destination.show(&self.path), problem).into())
     }
 

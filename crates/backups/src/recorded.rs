@@ -77,8 +77,9 @@ fn warning(is_recorded: Result<bool, DestinationError>, reason: &str) -> Option<
         Err(error) => format!("the record of their history cannot be listed ({error})"),
     };
     Some(format!(
-        "nothing shows that these files are from one copy of the cluster, because {reason}. If a clone, or members that a \
-         forced recovery left behind, could write to this destination, the files may combine to a state that never existed"
+        "nothing shows that these files are from one copy of the cluster, because {reason}. If a clone of the cluster, \
+         or members left over from a forced recovery, could write to this destination, restoring the files may produce \
+         a state that never existed"
     ))
 }
 

@@ -21,7 +21,8 @@ impl LocalTokenFile {
     pub(crate) fn create(data_dir: &Path) -> (LocalTokenFile, Option<String>) {
         let path = path(data_dir);
         let token = write_new(&path).inspect_err(|error| {
-            tracing::warn!(%error, path = %path.display(), "cannot write the token for commands with --config-file");
+            tracing::warn!(%error, path = %path.display(), "cannot write the token file that local commands use when \
+                                                            they are run with --config-file");
         });
         (LocalTokenFile(path), token.ok())
     }

@@ -58,7 +58,8 @@ impl Expiry {
             for backup in &mut own {
                 match repository.measure(backup) {
                     Ok(measured) => *backup = measured,
-                    Err(error) => tracing::warn!(%error, "a backup cannot be read, so it lets no older backup expire"),
+                    Err(error) => tracing::warn!(%error, "a backup cannot be read, so it does not count as a \
+                                                          replacement for older backups"),
                 }
             }
         }

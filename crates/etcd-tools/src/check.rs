@@ -37,7 +37,7 @@ pub fn run(args: &CheckArgs) -> ExitCode {
     let tenants = match args.before_force.then(|| tenant_logs(&args.dir)).transpose() {
         Ok(tenants) => tenants,
         Err(error) => {
-            eprintln!("kontiki: cannot read how far the tenants' logs go: {error}");
+            eprintln!("kontiki: cannot read the last index of the tenants' logs: {error}");
             if report.is_whole() {
                 return ExitCode::from(UNKNOWN);
             }

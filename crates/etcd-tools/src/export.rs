@@ -91,7 +91,7 @@ fn export(ExportArgs { file: path, data_dir, snapshot, as_standby, settings }: E
     // Unlike a snapshot of ours, the export would not remember this.
     if state.reader().standby().is_some_and(|record| matches!(record.phase, Phase::Copying { .. })) {
         return Err(Failure::error(
-            "the data is that of a standby that is still copying its source: export it once the copy is complete",
+            "cannot export a standby that is still copying its source: try again once the copy is complete",
         ));
     }
     // For the other sources, this was said when they were read.
@@ -108,8 +108,8 @@ fn export(ExportArgs { file: path, data_dir, snapshot, as_standby, settings }: E
     );
     if let Some(marker) = marker {
         text += &format!(
-            "The export has the role {marker}, which keeps standbys from taking over from the restored etcd. If that etcd \
-             replaces this store, delete the role\n"
+            "The export contains the role {marker}, which marks the restored etcd cluster as a standby, so that it \
+             cannot be the source of a cutover. If that cluster replaces this store, delete the role\n"
         );
     }
     text += match header.origin {

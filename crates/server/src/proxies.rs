@@ -13,7 +13,8 @@ const FORWARDING_HEADERS: [&str; 6] =
 pub(crate) fn http_refusal() -> Status {
     Status::permission_denied(
         "kontiki: this member runs with --require-channel-binding, so HTTP clients cannot reach a tenant with an \
-         administrator's certificate. Use a certificate of that tenant, `kontiki console`, or for metrics --listen-metrics-urls",
+         administrator's certificate. Use the tenant's own certificate or `kontiki console`. For metrics, use \
+         --listen-metrics-urls",
     )
 }
 
@@ -22,6 +23,6 @@ pub(crate) fn check_grpc(headers: &HeaderMap) -> Result<(), Status> {
     let Some(header) = FORWARDING_HEADERS.into_iter().find(|name| headers.contains_key(*name)) else { return Ok(()) };
     Err(Status::permission_denied(format!(
         "kontiki: this member runs with --require-channel-binding, and the header {header} shows that a proxy has \
-         forwarded this call with an administrator's certificate. Give the proxy a certificate of one tenant"
+         forwarded this call with an administrator's certificate. Give the proxy a tenant's certificate instead"
     )))
 }

@@ -14,7 +14,7 @@ pub enum SetupError {
     Write { path: PathBuf, source: std::io::Error },
     #[error("{} already exists, and its keys are never overwritten: {advice}", path.display())]
     Exists { path: PathBuf, advice: &'static str },
-    #[error("{} is not a cluster directory: pass the directory that `kontiki init` has created with --dir", .0.display())]
+    #[error("{} is not a cluster directory: set --dir to the directory that `kontiki init` created", .0.display())]
     NoCluster(PathBuf),
     #[error("cannot create a certificate: {0}")]
     Certificate(#[from] rcgen::Error),

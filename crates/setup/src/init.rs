@@ -72,7 +72,7 @@ pub struct InitArgs {
 fn absolute(text: &str) -> Result<String, String> {
     let path = text.trim().trim_end_matches('/');
     if !path.starts_with('/') {
-        return Err("must be an absolute path below /, because it is used on the members' machines".to_owned());
+        return Err("must be an absolute path other than /, because it is used on the members' machines".to_owned());
     }
     Ok(path.to_owned())
 }

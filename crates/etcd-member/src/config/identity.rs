@@ -36,7 +36,7 @@ impl IdentitySettings {
         }
         let enables_auth = settings.switch("enable-auth");
         if enables_auth && administrators.is_empty() {
-            return Err(value_error("enable-auth", "requires --admin-cert-cn, which names the first users"));
+            return Err(value_error("enable-auth", "requires --admin-cert-cn, which lists the users to create"));
         }
         Ok(IdentitySettings {
             administrators,

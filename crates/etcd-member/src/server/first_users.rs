@@ -16,7 +16,7 @@ pub async fn enable_auth(store: &Store, administrators: &BTreeSet<String>) {
     let store = store.acting_for(Proposer::Anonymous);
     while !store.auth_enabled() {
         match propose_all(&store, administrators).await {
-            Ok(()) => return tracing::info!("enabled authentication, as --enable-auth requests"),
+            Ok(()) => return tracing::info!("enabled authentication, as requested by --enable-auth"),
             Err(StoreError::Operation(OperationError::UserEmpty) | StoreError::Stopped) => return,
             Err(StoreError::Operation(error)) => {
                 return tracing::warn!(
@@ -26,7 +26,7 @@ pub async fn enable_auth(store: &Store, administrators: &BTreeSet<String>) {
                 );
             }
             Err(error) => {
-                tracing::debug!(%error, "retrying to enable authentication");
+                tracing::debug!(%error, "cannot enable authentication; retrying");
                 tokio::time::sleep(RETRY_PAUSE).await;
             }
         }

@@ -110,7 +110,7 @@ async fn check_new_source<R: Remote>(pair: &Pair<R>, record: &Record, target: &S
         return Err(other("cannot change its source during a copy or a cutover"));
     }
     match check_equal(pair, &record.prefix, target.revision).await {
-        Err(StandbyError::HistoryGone(_)) => Err(other("this source has compacted the revision to compare")),
+        Err(StandbyError::HistoryGone(_)) => Err(other("this source has compacted the standby's revision")),
         Err(StandbyError::Diverged { .. } | StandbyError::SourceBehind { .. }) => {
             Err(other("this source has different data"))
         }

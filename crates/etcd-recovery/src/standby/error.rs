@@ -42,8 +42,8 @@ pub enum StandbyError {
     #[error("the standby rejected a change: {0}")]
     Refused(Refusal),
     #[error(
-        "neither side supports standbys: --to must be a Kontiki cluster or tenant of this version, or, for the way \
-         back to etcd, --from must be one"
+        "neither side supports standbys: --to must be a Kontiki cluster or tenant of this version. To fail back to \
+         etcd, --from must be Kontiki instead"
     )]
     NoKontiki,
     #[error(
@@ -77,11 +77,11 @@ pub enum StandbyError {
     )]
     NotEmpty,
     #[error(
-        "the target (--to) is an etcd. Replaying into it lifts its fence, so it would accept writes from clients too. \
-         Make sure that no client can reach it, and confirm that with --isolated-etcd"
+        "the target (--to) is an etcd cluster. Replicating to it requires lifting its fence, so it would also accept \
+         writes from clients. Make sure that no client can reach it, and then pass --isolated-etcd"
     )]
     EtcdNotIsolated,
-    #[error("the source (--from) is an empty Kontiki, and the target (--to) is an etcd: exchange --from and --to")]
+    #[error("the source (--from) is an empty Kontiki store, and the target (--to) is etcd: swap --from and --to")]
     Swapped,
     #[error("the target etcd (--to) still has clients ({0}): disconnect them first")]
     EtcdHasClients(String),
@@ -111,8 +111,9 @@ pub enum StandbyError {
     #[error("the standby differs from its source at revision {revision}: {difference}. {START_OVER}")]
     Diverged { revision: i64, difference: String },
     #[error(
-        "the source no longer has the history after revision {0}, which the target has reached. A Kontiki standby must \
-         be replaced with an empty one. Seed an etcd again with `kontiki export` and `etcdutl snapshot restore`"
+        "the source no longer has the history after revision {0}, so the target cannot catch up. If the target is \
+         Kontiki, replace it with an empty cluster or tenant. If it is etcd, seed it again with `kontiki export` and \
+         `etcdutl snapshot restore`"
     )]
     HistoryGone(i64),
     #[error(
@@ -121,13 +122,13 @@ pub enum StandbyError {
     )]
     EtcdRejects(i64, String),
     #[error(
-        "leases have expired on the fenced etcd, which would delete their keys as soon as the fence is lifted. Restart \
-         that etcd, which renews them, and run this command again right away"
+        "leases have expired on the fenced etcd cluster, so lifting the fence would delete their keys. Restart etcd to \
+         renew the leases, and run this command again right away"
     )]
     EtcdLeasesExpired,
     #[error(
         "lease {0:x} was granted again with a longer time to live, which etcd cannot change while the lease has keys. \
-         Wait until that lease has ended, or seed etcd again with `kontiki export`"
+         Wait until the lease expires, or seed etcd again with `kontiki export`"
     )]
     EtcdLeaseTooShort(i64),
     #[error(
@@ -136,8 +137,9 @@ pub enum StandbyError {
     )]
     SourceIsFenced,
     #[error(
-        "the source has no permission left within the prefix, so a cutover may have fenced it. If another standby has \
-         been promoted, this one is stale. Otherwise, grant the permissions again in the source, or delete their roles"
+        "all permissions for the prefix have been revoked on the source, so a cutover may have fenced it. If another \
+         standby has been promoted, this standby is stale. Otherwise, grant the permissions again on the source, or \
+         delete the roles that had them"
     )]
     PrefixIsFenced,
     #[error("the standby needs room for {0} more bytes to resynchronize: raise its quota, or free disk space")]
@@ -153,8 +155,9 @@ pub enum StandbyError {
     #[error("{0}. To cut over regardless, stop the clients yourself, and pass --ignore-clients")]
     CannotSeeClients(&'static str),
     #[error(
-        "etcd's /metrics does not respond in time at {}, so clients that stay there cannot be detected. If that member \
-         is down, leave it out of --from. To cut over regardless, stop the clients yourself, and pass --ignore-clients",
+        "etcd's /metrics does not respond in time at {}, so clients that are still connected there cannot be detected. \
+         If that member is down, leave it out of --from. To cut over regardless, stop the clients yourself, and pass \
+         --ignore-clients",
         .0.join(", ")
     )]
     MetricsStalled(Vec<String>),
@@ -178,8 +181,9 @@ pub enum StandbyError {
     )]
     EtcdHasTakenOver,
     #[error(
-        "this etcd is not marked as a standby, so it has either been promoted already, or has received nothing since a \
-         cutover has replaced it. To use that old data, stop all Kontiki members, and run `etcdctl alarm disarm`"
+        "this etcd is not marked as a standby, so either it has already been promoted, or it has received no changes \
+         since the cutover to Kontiki. To use its old data anyway, stop all Kontiki members, and run `etcdctl alarm \
+         disarm`"
     )]
     EtcdNeverFollowed,
     #[error(
@@ -194,8 +198,9 @@ pub enum StandbyError {
     )]
     SourceUnconfirmed(usize),
     #[error(
-        "the source has authentication disabled, or other permissions within the prefix than the standby, so it cannot be \
-         fenced. Keep the prefix's clients away from it, and then run `kontiki standby detach`"
+        "the prefix cannot be fenced on the source: either authentication is disabled there, or the source's \
+         permissions for the prefix do not match the standby's. Stop the prefix's clients from connecting to the \
+         source, and then run `kontiki standby detach`"
     )]
     PrefixStaysOpen,
     #[error("the standby has been promoted as an independent copy, so it has no source any more")]
@@ -212,9 +217,9 @@ pub enum StandbyError {
          that accept writes. Promote without --force. To get a copy for tests, add --independent-copy"
     )]
     SourceIsAlive(String),
-    #[error("{0} needs an etcd as the source (--from), and a Kontiki as the standby (--to)")]
+    #[error("{0} needs an etcd as the source (--from), and a Kontiki store as the standby (--to)")]
     NotFromEtcd(&'static str),
-    #[error("the Kontiki store (--to) has an import or only a prefix of etcd's keys, so the proxy cannot switch to it")]
+    #[error("the proxy cannot switch to the Kontiki store (--to), because it was set up by an import or with --prefix")]
     NotWholeStore,
 }
 

@@ -39,8 +39,9 @@ const REST_MAX: Duration = Duration::from_secs(30);
 const SOURCE_LOST: Duration = Duration::from_secs(3);
 /// The cutover needs its record for a moment after the promotion.
 const REVERSE_AFTER: Duration = Duration::from_secs(1);
-const ETCD_IN_USE: &str = "somebody else writes to etcd while its source does not respond, so its leases are no longer \
-                           renewed. If etcd is the primary now, run `kontiki standby promote --force`";
+const ETCD_IN_USE: &str = "another client is writing to the etcd standby while the source is unreachable, so the \
+                           follower has stopped renewing etcd's leases. If etcd is the primary now, run `kontiki \
+                           standby promote --force`";
 
 /// The flags of a follower.
 #[derive(Clone, Debug)]
@@ -490,7 +491,7 @@ impl<R: Remote> Follower<'_, R> {
             Ok(Ending::Stopped) => {}
             Err(error) if error.difference().is_some() => {
                 if let Err(error) = pair.persist(LAST_PATIENCE, async || record_difference(pair, error).await).await {
-                    pair.warn(format!("cannot record the difference ({error}), so do not restart the follower"));
+                    pair.warn(format!("cannot record the divergence ({error}): do not restart the follower"));
                 }
             }
             Err(error) => self.progress.stopped_by(error),

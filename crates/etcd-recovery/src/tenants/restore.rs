@@ -39,14 +39,14 @@ pub enum RestoreError {
     )]
     ChangesOfCopy { directory: String, backup: BackupName },
     #[error(
-        "the tenant cannot confirm that the files in {directory} are from its own past. They may be from a copy of this \
-         cluster, or from before a rollback or a forced recovery, or the tenant may be corrupt or lack a quorum. To restore them \
-         anyway, use --backup {backup}. To replay the change log, also add --latest, --time or --revision"
+        "cannot confirm that the files in {directory} belong to this tenant's history. They may be from a copy of this \
+         cluster, or from before a rollback or a forced recovery, or the tenant may be corrupt or lack a quorum. To \
+         restore them anyway, use --backup {backup}. To replay the change log, also add --latest, --time or --revision"
     )]
     OtherHistory { directory: String, backup: BackupName },
     #[error(
-        "the tenant was deleted or replaced, but another copy of the cluster has gone on serving it, and may have \
-         written the newest files in {directory}. To restore those files anyway, use --backup {backup} --latest"
+        "the tenant was deleted or replaced, but another copy of the cluster kept serving it, and may have written the \
+         newest files in {directory}. To restore those files anyway, use --backup {backup} --latest"
     )]
     ContinuedElsewhere { directory: String, backup: BackupName },
     #[error("several clusters or cluster lineages have saved tenants at this destination. Choose one:{}", describe(.0))]
@@ -63,8 +63,8 @@ pub enum RestoreError {
     )]
     LoneBackup { time_ms: u64 },
     #[error(
-        "cannot restore {target}: {}. The earlier backups are of a tenant that may already have been replaced or lost \
-         at that time. Choose a later time, or restore that tenant's last state with --backup {earlier} --latest",
+        "cannot restore {target}: {}. The earlier backups belong to a tenant that may already have been replaced or \
+         lost at that time. Choose a later time, or restore that tenant's last state with --backup {earlier} --latest",
         Unreachable::TooEarly(*.oldest)
     )]
     BackupsExpired { target: Target, oldest: BackupName, earlier: String },

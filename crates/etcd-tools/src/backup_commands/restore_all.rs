@@ -121,7 +121,7 @@ impl Tenants {
             match point {
                 // Only a running cluster can take the name back from the later tenant's certificates.
                 Ok(_) if settings.identities.is_reused(&name, lineage(id)) => {
-                    eprintln!("Cannot restore tenant {name}: another tenant has taken its name since");
+                    eprintln!("Cannot restore tenant {name}: its name has since been reused by another tenant");
                     failed.insert(name);
                 }
                 Ok(point) => {
@@ -207,7 +207,7 @@ fn warn_of_lone_backup(tenant: &str, best: &BackupName, chosen: &Chain) {
     if chosen.until() < best.time {
         eprintln!(
             "Warning: tenant {tenant} is restored without its manual backup {}, which was taken without the other \
-             tenants. That one has no newer keys, but may have newer users, roles or leases",
+             tenants. The manual backup has no newer keys, but may have newer users, roles or leases",
             best.number
         );
     }
@@ -267,8 +267,8 @@ pub fn chain_with_tenants(location: &Location, found: &Lineage, target: Target, 
     };
     if chain.until() < lone.time {
         eprintln!(
-            "Warning: starting from backup {} instead of the manual backup {}, which was taken without the tenants. That \
-             one has no newer keys, but may have newer users, roles or leases. To use it, omit --all",
+            "Warning: starting from backup {} instead of the manual backup {}, which was taken without the tenants. \
+             The manual backup has no newer keys, but may have newer users, roles or leases. To use it, omit --all",
             chain.base.name.number, lone.number
         );
     }
@@ -313,7 +313,7 @@ fn choose_cluster(
     }
     let mut text = format!(
         "several copies of the cluster have written backups, and the files do not show which tenants belong to {}. \
-         Choose the tenants, which may then be from another copy than the default tenant:",
+         Choose which tenants to restore. They may come from a different copy than the default tenant:",
         found.id
     );
     for SavedCluster { name, time, settings } in clusters {

@@ -76,7 +76,7 @@ pub async fn run(context: &Context, command: DowngradeCommand) -> Result<(), Fai
     if number != DowngradeAction::Cancel
         && let Ok(Some(report)) = level_report(context).await
     {
-        eprintln!("Note: this concerns only the etcd version that the members report. {}", report.summary());
+        eprintln!("Note: this affects only the etcd version that the members report. {}", report.summary());
     }
     Ok(())
 }
@@ -112,9 +112,9 @@ fn check_rollback(report: Option<&LevelReport>, release: &str, target: Release) 
         )));
     }
     let mut advice =
-        "Restart the members one at a time with the older binary, and without the flags that it lacks.".to_owned();
+        "Restart the members one at a time with the older binary, omitting flags that it does not support.".to_owned();
     if report.supported_level > target.level() && !report.is_held() {
-        advice += " The level is not held, and will rise once all members support a higher one.";
+        advice += " The feature level is not held, so it will rise once all members support a higher level.";
     }
     Ok(advice)
 }

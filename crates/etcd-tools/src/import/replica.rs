@@ -119,7 +119,7 @@ async fn until_copied(pair: &Pair<GrpcRemote>) -> Result<i64, Failure> {
             _ if !matches!(record.phase, Phase::Copying { .. }) => return Ok(status.revision),
             Some(_) if untroubled.elapsed() > TROUBLE_MAX => {
                 return Err(Failure::error(
-                    "the import makes no progress: fix the problem, and continue with --resume",
+                    "the import is not making progress: fix the problem, and continue with --resume",
                 ));
             }
             Some(_) => {}

@@ -63,7 +63,7 @@ pub async fn change(link: &Link, change: &AuthCommand) -> Result<(), CallError> 
     // etcd 3.4 would ignore the hash, and set an empty password.
     if sets_hash && status(link).await?.is_none() {
         return Err(CallError::Rejected(
-            "etcd 3.4 cannot be given a password hash: seed it again with `kontiki export`, or upgrade it".to_owned(),
+            "etcd 3.4 does not accept password hashes: seed etcd again with `kontiki export`, or upgrade it".to_owned(),
         ));
     }
     let write = async |to: &Connection| match send(to, change).await {

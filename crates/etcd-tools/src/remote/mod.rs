@@ -296,7 +296,7 @@ impl Remote for GrpcRemote {
                 return Ok(true);
             }
         }
-        Err(CallError::Unavailable("cannot transfer the leadership, which would renew the expired leases".to_owned()))
+        Err(CallError::Unavailable("cannot transfer leadership to renew the expired leases".to_owned()))
     }
 
     async fn auth_status(&self) -> Result<Option<(bool, u64)>, CallError> {

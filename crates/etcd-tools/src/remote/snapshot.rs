@@ -36,7 +36,7 @@ pub struct SpooledSnapshot {
 }
 
 fn unusable(error: impl std::fmt::Display) -> CallError {
-    CallError::Rejected(format!("cannot read its snapshot, which is kept in the directory TMPDIR: {error}"))
+    CallError::Rejected(format!("cannot read the temporary copy of its snapshot in TMPDIR: {error}"))
 }
 
 pub async fn receive(mut parts: Streaming<SnapshotResponse>) -> Result<SpooledSnapshot, CallError> {

@@ -48,8 +48,8 @@ async fn promote_kontiki(args: &PromoteArgs, standby: &GrpcRemote) -> Result<Opt
     print_before_going_on(&losses(&forced));
     if forced.is_incomplete() && !args.accept_incomplete {
         return Err(Failure::error(
-            "the standby has not finished copying a snapshot, so its keys do not form a state that the source ever \
-             had. Restore a backup of the source instead, or pass --accept-incomplete",
+            "the standby has not finished copying a snapshot, so its data is not a consistent copy of the source. \
+             Restore a backup of the source instead, or pass --accept-incomplete",
         ));
     }
     if args.check {
@@ -59,13 +59,13 @@ async fn promote_kontiki(args: &PromoteArgs, standby: &GrpcRemote) -> Result<Opt
     if takeover == Takeover::Contested {
         tell(
             "WARNING: the former source is not fenced yet, and will accept writes if it comes back. Keep clients away \
-             from it, and keep `kontiki standby follow` running, which fences it then. If it is permanently lost, run \
-             `kontiki standby detach`",
+             from it, and keep `kontiki standby follow` running to fence it when it returns. If it is permanently \
+             lost, run `kontiki standby detach`",
         );
     } else if !forced.record.is_promoted() && !args.independent_copy {
         tell(
             "WARNING: the former source is not fenced, and will accept writes if it comes back. Keep clients away from \
-             it. To fence it then, run `kontiki standby promote` with --from and without --force",
+             it. To fence it when it returns, run `kontiki standby promote` with --from and without --force",
         );
     }
     Ok(Some(revision))
@@ -87,7 +87,7 @@ async fn promote_etcd(args: &PromoteArgs, etcd: &GrpcRemote) -> Result<Option<i6
     let revision = forced.promote(etcd, &RealClock::default()).await.map_err(failure)?;
     tell(
         "WARNING: Kontiki is not fenced yet, and will accept writes if it comes back. Keep clients away from it, and \
-         keep `kontiki standby follow` running, which fences it then",
+         keep `kontiki standby follow` running to fence it when it returns",
     );
     Ok(Some(revision))
 }
@@ -98,14 +98,14 @@ fn losses_of_etcd(forced: &ForcedEtcd) -> String {
     }
     let revision = forced.revision;
     let mut text = format!(
-        "etcd is at revision {revision}. Any later revisions that Kontiki has acknowledged are lost, and so may be its \
-         last changes of leases, users and roles.\n"
+        "etcd is at revision {revision}. Any later revisions that Kontiki has acknowledged are lost. Kontiki's latest \
+         changes to leases, users and roles may also be lost.\n"
     );
     if forced.is_fenced {
         text += "The follower had been stopped, so etcd has none of the writes since then.\n";
     }
-    text + "etcd cannot skip revisions, so it will use the lost numbers again. Restart every client that watches or caches \
-            keys, such as a Kubernetes API server.\n"
+    text + "etcd cannot skip revisions, so it will reuse the lost revision numbers. Restart every client that watches \
+            or caches keys, such as a Kubernetes API server.\n"
 }
 
 fn losses(forced: &Forced) -> String {
@@ -117,8 +117,8 @@ fn losses(forced: &Forced) -> String {
     let mut text = format!("The standby of {source} is at revision {}.\n", status.revision);
     if record.phase == Phase::Drained {
         return text
-            + "An interrupted cutover has drained the source, so nothing is lost unless its fence has been lifted. \
-               If it has not, --bump-revision 0 keeps the clients' watches.\n";
+            + "An interrupted cutover has drained the source, so nothing is lost unless its fence has been lifted. If \
+               the fence is still in place, use --bump-revision 0 so that clients can resume their watches.\n";
     }
     let report = &record.report;
     let moment = |time_ms: u64| {
@@ -129,7 +129,8 @@ fn losses(forced: &Forced) -> String {
     if report.source_seen_ms > 0 {
         let missing = (report.source_revision - status.revision).max(0);
         text += &format!(
-            "The source was last seen at {}. The standby lacks {missing} of the revisions that it had then.\n",
+            "The source was last seen at {}. The standby lacks {missing} of the revisions that the source had at that \
+             time.\n",
             moment(report.source_seen_ms)
         );
     }

@@ -112,8 +112,8 @@ async fn abort(AbortArgs { standby_is_gone, sides }: &AbortArgs) -> Result<(), F
         return print_text(match cutover::unfence(&GrpcRemote::new(sides.source()?)).await.map_err(failure)? {
             true => "Lifted the fence: the source accepts writes again. Never start the standby again.\n",
             false => {
-                "The source has no alarm from a cutover. If the standby had a --prefix, grant the permissions within that \
-                      prefix again, and delete its role kontiki-fence-ID-PREFIX.\n"
+                "The source has no alarm from a cutover. If the standby had a --prefix, grant the permissions within \
+                 that prefix again, and delete the source's role kontiki-fence-ID-PREFIX.\n"
             }
         });
     }

@@ -19,8 +19,8 @@ use crate::scope::note_cluster;
 
 const UNFINISHED: &str = "The source may be fenced. Run this command again to finish the cutover, or \
                           `kontiki standby abort` to undo it";
-const TENANTS_ADVICE: &str = "The other tenants stay where they are, but the fence makes the probes of their members \
-                              fail. Move them first, with --from-tenant NAME";
+const TENANTS_ADVICE: &str = "The other tenants are not moved, and fencing the source will make its members' health \
+                              probes fail. Move those tenants first, with --from-tenant NAME";
 const UNDECIDED: &str = "Neither side is known to accept writes. When the source responds again, run this command again \
                          to finish the cutover, or `kontiki standby abort` to undo it. If the source is gone, promote the \
                          standby with --force";
@@ -75,8 +75,9 @@ pub async fn run(args: &PromoteArgs) -> Result<(), Failure> {
     print_text(&(text + "\n"))?;
     if source_serves_reads {
         tell(
-            "WARNING: the old etcd is fenced, but still serves stale reads and accepts changes of users. Keep all \
-             clients away from it, and stop it unless you keep a way back. While `kontiki standby follow` runs, it reports any client that appears there",
+            "WARNING: the old etcd is fenced, but still serves stale reads and accepts changes to users. Keep all \
+             clients away from it, and stop it unless you need it for a rollback. While `kontiki standby follow` is \
+             running, it reports any client that connects to the old etcd",
         );
     }
     if pair.role == Role::SourceOfEtcd && args.switch.is_none() {
@@ -94,7 +95,8 @@ async fn explain(args: &PromoteArgs, Failed { error, aftermath }: Failed) -> Fai
         Aftermath::NotBegun => None,
         Aftermath::Aborted { .. } if matches!(error, StandbyError::ForeignFence | StandbyError::PrefixClaimed(_)) => {
             Some(
-                "This cutover has been aborted. Move any switched clients to the side that the other one chooses"
+                "This cutover has been aborted. Move any switched clients to whichever cluster is the primary after \
+                 the other standby's cutover"
                     .to_owned(),
             )
         }

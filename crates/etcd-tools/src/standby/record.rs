@@ -60,7 +60,7 @@ impl Stores {
 /// The error for a Kontiki store whose record, if it has one, is of the opposite direction.
 fn not_standby(status: &Status) -> Failure {
     let advice = match status.record {
-        Some(_) => "The last replication has had the opposite direction: exchange --from and --to to see its state",
+        Some(_) => "The last replication ran in the opposite direction: swap --from and --to to see its state",
         None => {
             "The Kontiki store has no record of a replication. `kontiki ctl status` shows whether it has been replaced"
         }

@@ -172,7 +172,7 @@ impl Coverage {
     pub fn warn(&self, replaced_backup: Option<String>) {
         if let Coverage::Incomplete(problem) = self {
             let how = replaced_backup.map_or(String::new(), |backup| {
-                format!(". Add `--backup {backup}`, or the command would use the backups of the replacement")
+                format!(". Add `--backup {backup}`, because the command would otherwise use the new tenant's backups")
             });
             eprintln!(
                 "WARNING: {problem}. The original tenant still has these changes. Check its backups with `kontiki \

@@ -173,7 +173,8 @@ pub fn run(runtime: &Runtime, admin: &Admin, flags: &RestoreFlags, as_json: bool
         )
     })?;
     eprintln!(
-        "This command does not restore the default tenant. If that had keys or users, see `kontiki backup restore`"
+        "This command does not restore the default tenant. If the default tenant had keys or users, see `kontiki \
+         backup restore`"
     );
     if failed.is_empty() {
         return Ok(());
@@ -230,8 +231,8 @@ pub fn saved_settings(
         for other in ended_admissions(tenant, then, &newest) {
             let name = &tenant.name;
             eprintln!(
-                "WARNING: tenant {name} does not admit tenant {other}, because that admission has ended since. To \
-                 grant it again, use `kontiki tenant set {name} --admit`"
+                "WARNING: tenant {name} does not admit tenant {other}, because that access was later revoked. To grant \
+                 access again, use `kontiki tenant set {name} --admit`"
             );
             tenant.admits.remove(&other);
         }
@@ -311,8 +312,8 @@ impl Restorer<'_> {
         let point = point.map_err(Failure::caused_by)?;
         if self.sets.as_ref().is_some_and(|sets| sets.is_lone(&point.chain.base.name)) {
             eprintln!(
-                "WARNING: tenant {} is restored from a manual backup of that tenant alone, taken at {}. If a copy of \
-                 the cluster has taken it, choose an earlier time with --time",
+                "WARNING: tenant {} is restored from a manual backup of that tenant alone, taken at {}. If that backup \
+                 came from a copy of the cluster, choose an earlier time with --time",
                 tenant.name,
                 time::show(point.chain.base.name.time)
             );

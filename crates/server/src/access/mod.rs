@@ -38,8 +38,8 @@ pub(crate) async fn administrator(server: &Server, verb: &http::Method, path: &s
         if !server.settings.requires_channel_binding || errors::cause(&status) != Some(OperationError::UserEmpty) {
             return status;
         }
-        let advice = "this member runs with --require-channel-binding, so a certificate alone names no user. Send a \
-                      token, or use `kontiki tenant`";
+        let advice = "this member runs with --require-channel-binding, so a certificate alone does not authenticate a \
+                      user. Send a token, or use `kontiki tenant`";
         Status::new(status.code(), format!("{}: {advice}", status.message()))
     })
 }

@@ -113,8 +113,8 @@ pub(crate) async fn alarm(server: &Server, request: rpc::AlarmRequest) -> Result
         server.check_alarm_limit()?;
     } else if alarm == Alarm::Corrupt && server.store.is_sealed_against(request.member_id) {
         return Err(Status::failed_precondition(
-            "kontiki: this alarm keeps a store that its standby has replaced from accepting writes. To undo an \
-             unfinished cutover, run `kontiki standby abort`. If the standby is lost, add --standby-is-gone",
+            "kontiki: cannot disarm this alarm: it blocks writes to this store after a cutover to its standby. To undo \
+             an unfinished cutover, run `kontiki standby abort`. If the standby is lost, add --standby-is-gone",
         ));
     }
     let applied = propose(server, Command::Alarm { raise, member: request.member_id, alarm }).await?;

@@ -179,8 +179,8 @@ impl Server {
 /// The error for a read whose result would take too much of its tenant's budget.
 pub(crate) fn too_large(bytes_max: usize) -> Status {
     Status::resource_exhausted(format!(
-        "kontiki: the response is larger than {} MiB, the most that this tenant's memory budget allows for one; read \
-         the keys in key order and outside a transaction, or raise --tenant-request-memory",
+        "kontiki: the response is larger than {} MiB, the limit set by this tenant's memory budget; read the keys in \
+         key order and outside a transaction, or raise --tenant-request-memory",
         bytes_max >> 20
     ))
 }

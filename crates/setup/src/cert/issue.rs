@@ -87,12 +87,13 @@ fn add_member(
         file.is_ok_and(|file| file.lines().any(|line| line.starts_with("zone:")))
     };
     if zone.is_none() && directory.cluster.members.iter().any(has_zone) {
-        return Err(SetupError::Arguments("the other stores have zones: name this one's with --zone".to_owned()));
+        return Err(SetupError::Arguments("the other stores have zones, so --zone is required".to_owned()));
     }
     // Without the address of a running member, a new store would bootstrap a second cluster.
     if directory.cluster.members.is_empty() {
         return Err(SetupError::Arguments(format!(
-            "{} has no member's directory, so there is no cluster to join: put the directories back",
+            "{} contains no member directories, so there is no cluster to join: put the existing members' directories \
+             back",
             directory.path.display()
         )));
     }

@@ -79,8 +79,9 @@ impl Receiving {
         if let Some(place) = lacking {
             tracing::error!(
                 index = place.index,
-                "discarded a snapshot that lacks a command which is committed here: the other members run on older copies \
-                 of their data, or this member has missed more than {TIMELINES_MAX} leader changes and must be replaced"
+                "discarded a snapshot that lacks an entry committed on this member: either the other members are \
+                 running on older copies of their data, or this member has missed more than {TIMELINES_MAX} leader \
+                 changes and must be replaced"
             );
         }
         let verdict = lacking.map_or(Verdict::Descends(history.place()), |place| Verdict::Forks(Index(place.index)));

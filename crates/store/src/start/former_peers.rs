@@ -87,8 +87,9 @@ pub(super) async fn watch(
             if list.members.len() > 1 && runs_elsewhere(&store, &advertised, &dialing).await {
                 tracing::warn!(
                     original = url,
-                    "this member was forced from a copy of a cluster that is still running; continuing as an \
-                     independent clone. Both clusters have the same ID, so never give a client the endpoints of both"
+                    "this member was started with --force-new-cluster on data copied from a cluster that is still \
+                     running; continuing as an independent clone. Both clusters have the same ID, so never give a \
+                     client the endpoints of both"
                 );
                 break 'watching;
             }

@@ -67,11 +67,11 @@ impl Store {
                 requested,
                 needed,
                 tenant_id,
-                "the store is nearly full; compacting history that etcd lacks"
+                "the store is nearly full; compacting history that the etcd standby still needs"
             );
             return Ok(None);
         }
-        tracing::info!(requested, needed, tenant_id, "retaining the history that the etcd standby lacks");
+        tracing::info!(requested, needed, tenant_id, "retaining the history that the etcd standby still needs");
         Ok(Some(needed))
     }
 

@@ -457,8 +457,8 @@ impl WatchStream {
                     // Clients know how to recover from a compaction: they read the keys again.
                     tracing::warn!(
                         revision = watch.next,
-                        "ending a watch as compacted, because its events of one revision \
-                                                           do not fit into this member's memory"
+                        "canceling a watch with a compaction error, because the events of a single revision do not fit \
+                         in this member's memory"
                     );
                     compact_revision = watch.next + 1;
                 }

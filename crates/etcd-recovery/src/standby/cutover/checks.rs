@@ -148,8 +148,8 @@ async fn check_prefix_fence<R: Remote>(pair: &Pair<R>, record: &Record, terms: T
         return match terms.ignores_clients {
             true => Ok(()),
             false => Err(StandbyError::CannotSeeClients(
-                "a prefix is fenced by revoking the permissions within it, but the source has none, or has \
-                 authentication disabled",
+                "a prefix is fenced by revoking the permissions within it, but the source grants no such permissions \
+                 or has authentication disabled",
             )),
         };
     }

@@ -49,7 +49,7 @@ fn risks(source: &Survey, standby: &Survey) -> Vec<String> {
         && after < before / 2
     {
         risks.push(format!(
-            "the standby is {} MiB below its quota, whereas the source has {} MiB left: raise the standby's quota",
+            "the standby has only {} MiB of its quota left, but the source has {} MiB left: raise the standby's quota",
             after >> 20,
             before >> 20
         ));

@@ -94,7 +94,7 @@ impl<R: Remote> Cutover<'_, R> {
                 && pair.clock.now() >= say_at
             {
                 say_at = pair.clock.now() + SAY_EVERY;
-                pair.say(format!("etcd lacks {lag} revisions; throttling writes until it has caught up"));
+                pair.say(format!("etcd is {lag} revisions behind; throttling writes until it has caught up"));
             }
             pair.sleep(REPORT_EVERY).await;
         }

@@ -88,6 +88,6 @@ pub(super) async fn fence_while_idle<R: Remote>(pair: &Pair<R>) {
         Ok(())
     };
     if let Err(error) = raise.await {
-        pair.warn(format!("etcd has not been fenced, so restart the follower before its leases expire: {error}"));
+        pair.warn(format!("etcd has not been fenced, so restart the follower before etcd's leases expire: {error}"));
     }
 }

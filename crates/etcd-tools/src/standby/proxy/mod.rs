@@ -224,7 +224,7 @@ impl Round {
             None => "holding clients back, because neither side is known to be the primary",
         };
         if chosen.is_none() && matches!(self.kontiki, KontikiState::Empty | KontikiState::Unrelated) {
-            return format!("{state}: the store at --to has no replication with this etcd");
+            return format!("{state}: no replication is set up between this etcd and the store at --to");
         }
         if self.problems.is_empty() { state.to_owned() } else { format!("{state}; {}", self.problems.join("; ")) }
     }
