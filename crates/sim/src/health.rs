@@ -189,6 +189,7 @@ impl<S: Subject> Trial<'_, S> {
         Ok(health)
     }
 
+    /// Repairs only the faults that the advice fits: advice to start a member does not fix a paused process.
     fn follow(&mut self, health: &ClusterHealth) -> Result<(), Violation> {
         let is_among = |member: &NodeId, names: &[String]| names.contains(&self.product.name(*member));
         let helps = |(member, fault): &(&NodeId, &Fault)| match &health.remedy {

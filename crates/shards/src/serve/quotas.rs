@@ -46,8 +46,8 @@ impl Core {
             None => "which is not scheduled for this keyspace: set a retention period".to_owned(),
         };
         format!(
-            "Data deleted by transactions counts until garbage collection, {when} with --keep. Until then, deletions \
-             that also write have only limited headroom"
+            "Data deleted by transactions counts until garbage collection, {when} with --keep. While the keyspace is \
+             full, a transaction that both deletes and writes keys can exceed the quota only by a limited amount"
         )
     }
 }
