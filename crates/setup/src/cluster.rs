@@ -111,8 +111,8 @@ impl Cluster {
             let shares_files = [&self.config_dir, &self.data_dir].iter().any(|path| !path.contains(NAME_PLACEHOLDER));
             if other.host == member.host && shares_files {
                 return Err(format!(
-                    "{} and {} are both on {}, and would share their files. For several members on one machine, \
-                     create the cluster with `kontiki init --in-place`",
+                    "{} and {} are both on {} and would use the same directories. To run several members on one \
+                     machine, create the cluster with `kontiki init --in-place`",
                     other.name, member.name, member.host
                 ));
             }

@@ -183,7 +183,8 @@ impl Secrets {
         let expiry = self.client_authority.expiry().min(self.peer_authority.expiry());
         if expiry.date() < period.end.date() {
             eprintln!(
-                "WARNING: the certificates expire with their CA, on {}. To extend it, run `kontiki cert renew --ca`",
+                "WARNING: the certificates will expire early, on {}, because their CA expires then. To renew the CA, \
+                 run `kontiki cert renew --ca`",
                 expiry.date()
             );
         }

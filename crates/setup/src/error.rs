@@ -12,7 +12,7 @@ pub enum SetupError {
     Read { path: PathBuf, problem: String },
     #[error("cannot write {}: {source}", path.display())]
     Write { path: PathBuf, source: std::io::Error },
-    #[error("{} already exists, and its keys are never overwritten: {advice}", path.display())]
+    #[error("{} already exists and may contain private keys, so it will not be overwritten: {advice}", path.display())]
     Exists { path: PathBuf, advice: &'static str },
     #[error("{} is not a cluster directory: set --dir to the directory that `kontiki init` created", .0.display())]
     NoCluster(PathBuf),

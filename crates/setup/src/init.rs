@@ -114,7 +114,7 @@ fn create(args: &InitArgs) -> Result<Cluster, SetupError> {
     let target = args.dir.canonicalize().unwrap_or_else(|_| args.dir.clone());
     tree.create(&target, "choose another --dir, or add a member to that cluster with `kontiki cert issue member`")?;
     if cluster.members.len() < 3 {
-        eprintln!("WARNING: a cluster with fewer than three members cannot tolerate the failure of one");
+        eprintln!("WARNING: a cluster with fewer than three members cannot tolerate any member failure");
     }
     Ok(cluster)
 }

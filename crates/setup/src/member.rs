@@ -101,7 +101,7 @@ fn parse_host(text: &str) -> Result<String, String> {
     let bare = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text);
     if let Ok(address) = bare.parse::<IpAddr>() {
         if address.is_unspecified() {
-            return Err(format!("other machines cannot connect to {address}: give the member's own address"));
+            return Err(format!("{address} is a wildcard address: specify an address that other machines can reach"));
         }
         return Ok(address.to_string());
     }

@@ -62,7 +62,7 @@ impl Profile {
         let Some(key) = keys.clone().find(|key| *key == entry.key) else {
             let hint = nearest(&entry.key, &mut keys).map(|key| format!(": did you mean {key}?"));
             let hint = hint.unwrap_or_else(|| ". For a member's configuration file, use --config-file".to_owned());
-            return Err(format!("{:?} is not a setting of a profile{hint}", entry.key));
+            return Err(format!("{:?} is not a valid profile setting{hint}", entry.key));
         };
         let text = |node: &Node| match node {
             Node::Text(text) if !text.trim().is_empty() => Ok(text.trim().to_owned()),

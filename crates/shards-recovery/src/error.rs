@@ -35,7 +35,7 @@ pub enum BackupError {
     #[error("all earlier backups have disappeared from the backup destination. Check that the destination is mounted")]
     BackupsGone,
     #[error(
-        "the backup destination has files dated as late as {}, which is ahead of the cluster's current timestamp. \
+        "the backup destination has files with timestamps up to {}, which is later than the cluster's current time. \
          Check the stores' clocks",
         show(.0.physical())
     )]
@@ -51,16 +51,16 @@ pub enum BackupError {
     )]
     NotShared { writer: StoreId, other: StoreId, destination: String },
     #[error(
-        "stores {0} and {1} have different keys in --backup-age-key-file, or only one of them sets it: use the same \
-         keys on all stores"
+        "stores {0} and {1} have different keys for backup encryption, or only one of them sets --backup-age-key-file: \
+         use the same key file on all stores"
     )]
     DifferentKeys(StoreId, StoreId),
     #[error(
-        "the first backup would not be encrypted, and store {0} has not confirmed that it has no \
-         --backup-age-key-file either. Start store {0} with the same backup flags, or drain it if it is permanently lost"
+        "refusing to take the first backup without encryption, because store {0} has not confirmed whether it uses \
+         --backup-age-key-file. Start store {0} with the same backup flags, or drain it if it is permanently lost"
     )]
     KeysUnknown(StoreId),
-    #[error("the stores have different keys in --backup-age-key-file, or only some of them set it")]
+    #[error("the stores have different keys for backup encryption, or only some of them set --backup-age-key-file")]
     OtherRecipients,
     #[error("{file} was saved, but old backups cannot be removed: {cause}")]
     NotExpired { file: String, cause: Box<BackupError> },
@@ -80,7 +80,7 @@ pub enum BackupError {
         automatically"
     )]
     NewTimeline,
-    #[error("another copy of this cluster has just written to {0}")]
+    #[error("another cluster with the same ID, such as a clone of this cluster, has just written backups to {0}")]
     OtherWriter(String),
     #[error(transparent)]
     SecondWriter(kontiki_backups::heads::SecondWriter),

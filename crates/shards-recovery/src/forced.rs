@@ -43,9 +43,12 @@ pub enum RecoveryError {
     Refused { store: StoreId, reason: String },
     #[error("store {0} is responding, so it is not lost: remove it from the list of lost stores")]
     NotLost(StoreId),
-    #[error("store {0} is responding, but an earlier recovery, which has not finished, has replaced some of its data")]
+    #[error(
+        "store {0} is responding, but some of its data was already replaced by an earlier recovery that has not \
+         finished"
+    )]
     RespondsDuringRecovery(StoreId),
-    #[error("store {0} has returned during the recovery")]
+    #[error("store {0} came back online during the recovery")]
     ReturnedMeanwhile(StoreId),
     #[error("store {store} is not lost: this command cannot reach it, but store {peer} is connected to it")]
     StillConnected { store: StoreId, peer: StoreId },

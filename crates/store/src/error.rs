@@ -114,10 +114,11 @@ pub enum StopReason {
     },
     /// The cluster knows this member with another disk.
     #[error(
-        "member {member:x} has already been bootstrapped: the cluster knows it with a different data directory than \
-         {dir}. A member that has lost its Raft log and voting record cannot safely rejoin under its old ID. Put its \
-         original data directory back. If that directory is lost, move {dir} aside unless it is empty, remove the \
-         member from the cluster, add it again, and start it with --initial-cluster-state existing"
+        "member {member:x} has already been bootstrapped: {dir} is not the data directory that the cluster has on \
+         record for this member. A member that has lost its Raft log and voting record cannot safely rejoin under its \
+         old ID. Put the member's original data directory back. If that directory is lost, move {dir} aside unless it \
+         is empty, remove the member from the cluster, add it again, and start it with --initial-cluster-state \
+         existing"
     )]
     Bootstrapped {
         /// This member.

@@ -86,7 +86,7 @@ pub fn run(directory: &Directory, args: &ListArgs) -> Result<(), Failure> {
         eprintln!("Error: {}", printable(problem));
     }
     if rows.iter().any(|row| row.is_outdated) {
-        eprintln!("Some members still present an earlier certificate. Copy the renewed *.crt files to their machines.");
+        eprintln!("Some members are still using an old certificate. Copy the renewed *.crt files to their machines.");
     } else if rows.iter().any(|row| row.expiry.is_ok() && row.status() != "ok") {
         eprintln!(
             "Run `kontiki cert renew`, with --ca if a CA is affected, and copy the new certificates to their machines."

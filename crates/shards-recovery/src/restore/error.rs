@@ -46,7 +46,10 @@ pub enum RestoreError {
     OtherRestore { mark: Bytes },
     #[error("another restore has taken over the cluster, so this restore made no changes")]
     TakenOver,
-    #[error("another run of this restore has finished and opened the cluster, so this run has stopped")]
+    #[error(
+        "this restore stopped because another run of the same restore has already finished and opened the cluster to \
+         clients"
+    )]
     FinishedElsewhere,
     /// The cluster refuses clients.
     #[error("{0}")]
@@ -66,14 +69,15 @@ pub enum RestoreError {
     )]
     OverQuota { needed: u64, quota: u64 },
     #[error(
-        "no key was changed: store {store} would hold about {} including old versions, which is too close to its quota \
-         of {}",
+        "no keys were changed: store {store} would hold about {} including old versions, which is too close to its \
+         quota of {}",
         size(*.needed),
         units::shown(*.quota)
     )]
     OverStoreQuota { store: StoreId, needed: u64, quota: u64 },
     #[error(
-        "no key was changed: store {0} has not reported its size and quota, so it may have no room for the keyspace"
+        "no keys were changed: store {0} has not reported its size and quota, so it may not have enough space for the \
+         keyspace"
     )]
     SpaceUnknown(StoreId),
     #[error("the keyspace differs from the backup, because another client has written to it during the restore")]

@@ -583,7 +583,8 @@ fn backup_file(path: PathBuf) -> Result<PathBuf, String> {
         return Ok(path);
     }
     Err(format!(
-        "this command writes all data to a file. Did you mean `kontiki backup {word}`? For a file with this name, use ./{}",
+        "this command expects the name of a file to write the backup to. Did you mean `kontiki backup {word}`? To \
+         write to a file with this name, use ./{}",
         path.display()
     ))
 }

@@ -72,8 +72,8 @@ impl Peers {
         let requires_tls = port.tls.as_ref().is_some_and(|tls| tls.connector.usage() == TlsUsage::Required);
         if requires_tls && identity.peers.values().any(|url| !is_secure(url)) {
             tracing::warn!(
-                "this store requires TLS, but some other stores did not when they were last contacted. If those stores \
-                 have no certificates yet, run this store with --allow-plaintext until they do"
+                "this store requires TLS, but some other stores were not using TLS when they were last contacted. If \
+                 those stores have no certificates yet, run this store with --allow-plaintext until they do"
             );
         }
         let expelled = Arc::new(Notify::new());

@@ -65,8 +65,8 @@ pub enum RecoveryError {
     /// Two survivors have the same cluster ID, but no common history.
     #[error(
         "{} and {} belong to different cluster lineages, so their data cannot be combined. One of them was \
-         bootstrapped again, restored or force-recovered, or never received any data. Specify only the members of one \
-         side",
+         bootstrapped again, restored or force-recovered, or never received any data. Specify only directories from \
+         the same lineage",
         .dir.display(),
         .first.display()
     )]
@@ -85,20 +85,21 @@ pub enum RecoveryError {
     Diverged(PathBuf),
     /// The newest configuration lacks the first survivor.
     #[error(
-        "the member in {} is not in the cluster's newest configuration: put the directory of a current member first",
+        "the member in {} is not part of the cluster's latest membership: list the data directory of a current member \
+         first",
         .0.display()
     )]
     NotAMember(PathBuf),
     /// The default tenant, which has the list of members, is lost.
     #[error(
-        "no survivor has an intact copy of the default tenant, which holds the cluster's membership: add more \
-         survivors, or restore a backup"
+        "no survivor has an intact copy of the default tenant, which holds the cluster's membership: specify the data \
+         directories of more surviving members, or restore a backup"
     )]
     NoDefaultTenant,
     /// The new directory already has a member.
     #[error(
-        "{} already contains a member, and a recovery never overwrites one. If an earlier recovery created it, start \
-         the member. Otherwise move the directory aside, or use a different --data-dir",
+        "{} already contains a member's data, which recovery never overwrites. If an earlier recovery created this \
+         directory, start the member. Otherwise move the directory aside, or use a different --data-dir",
         .0.display()
     )]
     Exists(PathBuf),
@@ -119,8 +120,8 @@ pub enum RecoveryError {
     },
     /// The second reading of a log lacks an entry that the first has found.
     #[error(
-        "entry {index} of group {group:x} could be read once but not again: check the survivors' disks, and repeat the \
-         command"
+        "entry {index} of group {group:x} was missing when the log was read a second time: check the surviving \
+         members' disks, and run the command again"
     )]
     Unsteady {
         /// The group.
@@ -137,7 +138,10 @@ pub enum RecoveryError {
         problem: String,
     },
     /// An entry of the tenant directory is unknown to this version.
-    #[error("cannot decode entry {0} of the tenant directory: use the newest version of Kontiki that the cluster ran")]
+    #[error(
+        "cannot decode Raft entry {0} of the tenant directory (the cluster's list of tenants): use the newest version \
+         of Kontiki that has run in this cluster"
+    )]
     UnknownEntry(u64),
     /// The disk of the new directory is full.
     #[error("cannot write {}: the disk is full. Free up space, and repeat the command", .0.display())]

@@ -65,8 +65,8 @@ impl Host {
                     if twin_layout(catalog, range).is_some_and(|twin| twin != layout) {
                         tracing::warn!(
                             "another member has the same --tenant-ports but maps the ports to different tenants, \
-                             because the two ranges differed in the past. Do not put both members behind one load \
-                             balancer; compare `kontiki tenant list` on each member"
+                             because the two members used different port ranges in the past. Do not put both members \
+                             behind one load balancer; compare `kontiki tenant list` on each member"
                         );
                     }
                     Some(layout)

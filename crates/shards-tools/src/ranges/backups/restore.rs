@@ -37,7 +37,8 @@ pub async fn keyspace(
     let shown = quote(into.as_bytes());
     if restore.is_source_incomplete() {
         eprintln!(
-            "WARNING: at that time, an earlier restore of this keyspace had not finished, so its data may be incomplete"
+            "WARNING: at the selected restore point, an earlier restore into this keyspace had not finished, so its \
+             data may be incomplete"
         );
     }
     if args.replace && chosen.at != chosen.backup.at {
