@@ -106,8 +106,8 @@ pub enum CallError {
     },
     /// The call was made from the group's own state machine or from one of its reads, and would wait for itself.
     #[error(
-        "cannot wait for a group from inside its own state machine or one of its reads: return from the read first, or \
-         spawn a task"
+        "calling a group from its own state machine or from one of its read closures would deadlock: return from the \
+         read first, or spawn a task"
     )]
     Reentrant,
     /// The function that was passed to a read has panicked. The group is not affected.

@@ -132,8 +132,8 @@ fn check_state(version: u16, written: &[u8], own: &Schema) -> Result<(), Failure
         return Ok(());
     };
     Err(format!(
-        "the state of version {version} has changed: {conflict}. Undo the change, or keep the old type and write the new \
-         one with Snapshot::encode_version"
+        "the state type for snapshot version {version} has changed: {conflict}. Undo the change, or keep the old type \
+         and write the new type with Snapshot::encode_version"
     )
     .into())
 }

@@ -15,7 +15,7 @@ pub enum BackupError {
     Snapshot(#[from] SnapshotError),
     #[error("{path} {problem}")]
     Segment { path: String, problem: SegmentError },
-    #[error("{path} is corrupt. To use the previous file of tenant settings instead, move this one out of the way")]
+    #[error("{path} is corrupt. To fall back to the previously saved tenant settings, move this file aside")]
     CorruptSettings { path: String },
     #[error("{path} has unsupported format {format}: use a newer version of Kontiki")]
     LaterFormat { path: String, format: u64 },

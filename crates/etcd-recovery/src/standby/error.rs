@@ -42,8 +42,8 @@ pub enum StandbyError {
     #[error("the standby rejected a change: {0}")]
     Refused(Refusal),
     #[error(
-        "neither side supports standbys: --to must be a Kontiki cluster or tenant of this version. To fail back to \
-         etcd, --from must be Kontiki instead"
+        "neither cluster supports standby replication: --to must be a Kontiki cluster or tenant of this version. To \
+         fail back to etcd, --from must be Kontiki instead"
     )]
     NoKontiki,
     #[error(
@@ -56,8 +56,8 @@ pub enum StandbyError {
     )]
     SourceIsStandby,
     #[error(
-        "the source (--from) is itself a standby, or has been one: follow the Kontiki cluster that has replaced it. If \
-         this etcd is the primary again, run `etcdctl role delete {0}`"
+        "the source (--from) is itself a standby, or used to be one: set --from to the Kontiki cluster that replaced \
+         it. If this etcd cluster is the primary again, run `etcdctl role delete {0}`"
     )]
     EtcdIsStandby(String),
     #[error(
@@ -85,9 +85,9 @@ pub enum StandbyError {
     Swapped,
     #[error("the target etcd (--to) still has clients ({0}): disconnect them first")]
     EtcdHasClients(String),
-    #[error("--prefix cannot be used with an etcd as the standby, because etcd cannot skip revisions")]
+    #[error("--prefix cannot be used when the standby is an etcd cluster, because etcd cannot skip revisions")]
     PrefixForEtcd,
-    #[error("the standby follows {0}, which differs from --prefix: pass the same prefix as before")]
+    #[error("the standby was set up to replicate {0}, which differs from --prefix: pass the same prefix as before")]
     OtherPrefix(String),
     #[error("the standby follows another cluster ({0}), and {1}: check --from and --to")]
     OtherSource(String, &'static str),
@@ -127,8 +127,8 @@ pub enum StandbyError {
     )]
     EtcdLeasesExpired,
     #[error(
-        "lease {0:x} was granted again with a longer time to live, which etcd cannot change while the lease has keys. \
-         Wait until the lease expires, or seed etcd again with `kontiki export`"
+        "lease {0:x} was granted again on the source with a longer TTL, but etcd cannot change the TTL of a lease that \
+         has keys. Wait until the lease expires, or seed etcd again with `kontiki export`"
     )]
     EtcdLeaseTooShort(i64),
     #[error(
@@ -147,7 +147,7 @@ pub enum StandbyError {
     #[error("the standby is still copying a snapshot: wait until `kontiki standby status` shows that it is following")]
     Copying,
     #[error(
-        "the standby has fallen behind the source's compaction: run `kontiki standby follow` until it has caught up"
+        "the source has compacted revisions that the standby needs: run `kontiki standby follow` until it catches up"
     )]
     TooFarBehind,
     #[error("{0} has a {1} alarm: fix its cause and disarm it first")]
@@ -176,8 +176,8 @@ pub enum StandbyError {
     )]
     EtcdNearlyFull(u64),
     #[error(
-        "etcd has been promoted by force, so it is no longer a standby. To fence its former source, run `kontiki standby \
-         promote` without --force"
+        "the etcd cluster was promoted with --force, so it is no longer a standby. To fence its former source, run \
+         `kontiki standby promote` without --force"
     )]
     EtcdHasTakenOver,
     #[error(
@@ -187,14 +187,14 @@ pub enum StandbyError {
     )]
     EtcdNeverFollowed,
     #[error(
-        "the former source of this store has not been fenced since the forced promotion. Run `kontiki standby promote` \
-         for it without --force, or `kontiki standby detach` if it is permanently lost"
+        "the former source has not been fenced since the forced promotion. To fence it, run `kontiki standby promote` \
+         without --force. If the former source is permanently lost, run `kontiki standby detach`"
     )]
     Contested,
     #[error(
-        "the source has compacted revisions that the standby lacks, and has lost most of the standby's {0} keys, so \
-         it may have been rebuilt. The standby's data has been left as it is. If the source has only deleted those \
-         keys, restart the follower with --assume-same-source"
+        "the source has compacted revisions that the standby lacks, and no longer has most of the standby's {0} keys, \
+         so the source may have been rebuilt. The standby's data has been left as it is. If those keys were deleted on \
+         purpose, restart `kontiki standby follow` with --assume-same-source"
     )]
     SourceUnconfirmed(usize),
     #[error(
@@ -219,7 +219,7 @@ pub enum StandbyError {
     SourceIsAlive(String),
     #[error("{0} needs an etcd as the source (--from), and a Kontiki store as the standby (--to)")]
     NotFromEtcd(&'static str),
-    #[error("the proxy cannot switch to the Kontiki store (--to), because it was set up by an import or with --prefix")]
+    #[error("the proxy cannot switch to a Kontiki store (--to) that was set up by an import or with --prefix")]
     NotWholeStore,
 }
 

@@ -49,7 +49,7 @@ pub enum RestoreError {
          newest files in {directory}. To restore those files anyway, use --backup {backup} --latest"
     )]
     ContinuedElsewhere { directory: String, backup: BackupName },
-    #[error("several clusters or cluster lineages have saved tenants at this destination. Choose one:{}", describe(.0))]
+    #[error("this destination has tenants from several clusters or cluster lineages. Choose one:{}", describe(.0))]
     SeveralClusters(Vec<SavedCluster>),
     #[error(
         "the tenant has no backup, probably because it was created or restored just before the cluster was lost. To \
@@ -57,8 +57,9 @@ pub enum RestoreError {
     )]
     NotBackedUp { name: String },
     #[error(
-        "its newest backup, from {}, was taken without the other tenants, possibly from a copy of the cluster. Choose a \
-         backup from `kontiki backup now --all` with --backup, or a time that scheduled backups cover with --time",
+        "the tenant's newest backup ({}) was taken without the other tenants, possibly from a copy of the cluster. Use \
+         --backup to select a backup taken by `kontiki backup now --all`, or --time to select a time that scheduled \
+         backups cover",
         time::show(*.time_ms)
     )]
     LoneBackup { time_ms: u64 },
@@ -69,9 +70,9 @@ pub enum RestoreError {
     )]
     BackupsExpired { target: Target, oldest: BackupName, earlier: String },
     #[error(
-        "cluster {later} may have served the tenants at the requested time, but its oldest remaining settings were \
-         saved at {}. Choose a later time. To restore an earlier cluster instead, whose last settings were saved at \
-         {}, add --cluster {earlier}",
+        "cluster {later} may have served the tenants at the requested time, but its oldest retained tenant settings \
+         were saved at {}. Choose a later time. To restore the tenants of an earlier cluster instead (settings last \
+         saved at {}), add --cluster {earlier}",
         time::show(*.oldest_ms),
         time::show(*.last_ms)
     )]

@@ -52,7 +52,7 @@ pub fn run(args: &VerifyArgs) -> Result<(), Failure> {
             let named = retain_settings_of(&lineages, &mut settings).map_err(Failure::caused_by)?;
             if settings.is_empty() && !tenants.is_empty() {
                 eprintln!(
-                    "Note: no saved settings assign tenants to this cluster. To verify all tenants, omit --cluster"
+                    "Note: no tenant settings were found for this cluster. To verify all tenants, omit --cluster"
                 );
             }
             tenants.retain(|tenant| named.contains(&tenant.repository.name));

@@ -28,13 +28,13 @@ pub enum Objection {
     )]
     Hung,
     #[error(
-        "the member at {0} is still connected to it. Stop it first. If its machine has just failed, try again in half \
-         a minute"
+        "another member ({0}) is still connected to it. Stop the member that you are replacing first. If its machine \
+         has just failed, try again in 30 seconds"
     )]
     Connected(String),
     #[error(
-        "no member could confirm that it has stopped. Pass a member's own address with --endpoints, or use `member \
-         remove` and `member add`"
+        "no other member could confirm that it has stopped. Point --endpoints directly at a running member, or use \
+         `member remove` and `member add`"
     )]
     Unconfirmed,
 }

@@ -129,8 +129,8 @@ impl Saving {
         });
         fs::rename(&self.path, &kept).map_err(|error| failed("rename", &self.path, &error))?;
         eprintln!(
-            "Warning: this snapshot (cluster {:x}, revision {}) does not supersede the existing file (cluster {:x}, \
-             revision {}), so the existing file was kept as {}",
+            "Warning: this snapshot (cluster {:x}, revision {}) does not appear to be a later state of the cluster in \
+             the existing file (cluster {:x}, revision {}), so the existing file was kept as {}",
             new.cluster_id,
             new.revision,
             former.cluster_id,

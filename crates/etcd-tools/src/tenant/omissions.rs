@@ -52,16 +52,16 @@ pub fn report(
     let unmentioned: Vec<&str> = found.unmentioned.iter().filter(|name| is_missing(name)).map(String::as_str).collect();
     if !unmentioned.is_empty() {
         eprintln!(
-            "WARNING: the destination has backups of tenants that the settings do not mention: {}. To restore them \
-             too, repeat the command with the --cluster that had them, or restore them by name",
+            "WARNING: the destination has backups of tenants that are not in the saved tenant settings: {}. To restore \
+             them too, repeat the command with --cluster set to the cluster that hosted them, or restore them by name",
             unmentioned.join(", ")
         );
     }
     for (name, branch) in found.left_branches.iter().filter(|(name, _)| is_missing(name)) {
         eprintln!(
-            "WARNING: tenant {name} has another branch, {branch}, which may have newer changes from a copy of the \
-             cluster, or from before a rollback. To choose among the branches, restore this tenant with `kontiki tenant \
-             restore {name}`"
+            "WARNING: tenant {name} has another branch of backups, {branch}, which may contain newer changes written \
+             by a copy of the cluster or before a rollback. To choose a branch, restore this tenant with `kontiki \
+             tenant restore {name}`"
         );
     }
     let target = until.map_or("--latest".to_owned(), |moment| format!("--time {}", time::show(moment)));
@@ -81,8 +81,9 @@ pub fn report(
 pub fn warn_of_stale_settings(omissions: &Omissions, newest_ms: u64) {
     if omissions.overdue_ms.is_some_and(|overdue_ms| newest_ms > overdue_ms) {
         eprintln!(
-            "WARNING: the settings may be stale, because tenants were still being backed up at {}. Check `kontiki \
-             tenant list` for tenants that had been deleted, and repeat any later change of limits or certificates",
+            "WARNING: the saved tenant settings may be stale, because they are much older than the newest restored \
+             data ({}). Check `kontiki tenant list` for tenants that had been deleted, and reapply any later changes \
+             to limits or certificates",
             time::show(newest_ms)
         );
     }

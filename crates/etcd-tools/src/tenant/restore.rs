@@ -189,8 +189,8 @@ pub fn run(
     eprintln!("Restoring the backup taken at {} (revision {})", time::show(base.time), base.revision);
     if !replays && plan.point.has_changes() {
         eprintln!(
-            "WARNING: the change log is not replayed, so later changes of keys, users and roles are left out. It \
-             continues to revision {}, as of {}; to restore a later state, use --time, --revision or --latest",
+            "WARNING: the change log is not replayed, so later changes to keys, users and roles are not restored. The \
+             change log extends to revision {}, as of {}; to restore a later state, use --time, --revision or --latest",
             plan.point.chain.last(),
             time::show(plan.point.chain.until())
         );
@@ -217,15 +217,16 @@ pub fn run(
 fn describe_settings(name: &str, plan: &TenantPlan) {
     if let Some(deleted_ms) = plan.deleted_ms {
         eprintln!(
-            "WARNING: tenant {name} was deleted at {}. This restore serves it again, and its clients regain access",
+            "WARNING: tenant {name} was deleted at {}. Restoring the tenant gives its former clients access again",
             time::show(deleted_ms)
         );
     }
     if plan.settings.is_none() {
         plan.unreadable.iter().for_each(|problem| eprintln!("WARNING: cannot read saved tenant settings: {problem}"));
         eprintln!(
-            "WARNING: the destination has no saved settings of tenant {name}, so it gets no dedicated port and the \
-             default limits, unless you specify them. The backups do not show whether the tenant had been deleted"
+            "WARNING: the destination has no saved settings for tenant {name}, so the tenant gets the default limits \
+             and no dedicated port, unless you specify them. The backups do not show whether the tenant had been \
+             deleted"
         );
     }
 }

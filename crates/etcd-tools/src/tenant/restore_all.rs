@@ -268,8 +268,8 @@ fn warn_of_later_changes(tenant: &SavedTenant, then: &Identities, newest: &Ident
     }
     if newest.is_reused(name, own) {
         eprintln!(
-            "WARNING: another tenant took the name {name} after --time. That tenant is not restored, and in strict \
-             identity mode its certificates are rejected"
+            "WARNING: another tenant took the name {name} after the time given in --time. The newer tenant is not \
+             restored, and in strict identity mode its certificates are rejected"
         );
     }
 }
