@@ -138,7 +138,7 @@ impl<'d> Heads<'d> {
             self.destination.write(&listed.path_for(&self.path, &head), b"\n")?;
         }
         let problem =
-            std::io::Error::other("newly written files are missing from the listing, or keep being overwritten");
+            std::io::Error::other("newly written files are missing from the listing, or keep being superseded");
         Err(DestinationError::failed("update", self.destination.show(&self.path), problem).into())
     }
 

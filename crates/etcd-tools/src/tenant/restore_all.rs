@@ -231,8 +231,8 @@ pub fn saved_settings(
         for other in ended_admissions(tenant, then, &newest) {
             let name = &tenant.name;
             eprintln!(
-                "WARNING: tenant {name} does not admit tenant {other}, because that access was later revoked. To grant \
-                 access again, use `kontiki tenant set {name} --admit`"
+                "WARNING: tenant {name} does not admit tenant {other}, because that access was later revoked, or that \
+                 tenant was deleted. To grant access again, use `kontiki tenant set {name} --admit`"
             );
             tenant.admits.remove(&other);
         }
