@@ -39,7 +39,7 @@ pub(crate) enum DialError {
     Handshake(#[from] HandshakeError),
     #[error(transparent)]
     Ask(#[from] AskFailure),
-    #[error("this node refused to connect because the node at the peer's address failed the identity check")]
+    #[error("this node declined to connect after checking the identity of the node at the peer's address")]
     Prevented,
     #[error("no response within {0:?}")]
     Timeout(Duration),
