@@ -25,8 +25,8 @@ pub enum Operation {
     Watch,
     /// Grant a lease, attach a key to it, and revoke the lease
     Lease,
-    /// Make the calls of a Kubernetes API server with --nodes nodes: heartbeats, pod churn, events, watches, lists and
-    /// compactions. The store must have no keys outside --prefix
+    /// Simulate the load of a Kubernetes API server with --nodes nodes: heartbeats, pod churn, events, watches, lists
+    /// and compactions. The store must have no keys outside --prefix
     Kubernetes,
     /// Library: run three members with many Raft groups in this process, and measure elections, idle cost and writes
     Groups,
