@@ -90,9 +90,8 @@ pub enum LogError {
     },
     /// An earlier release wrote the log.
     #[error(
-        "log: {} was written by an earlier release in format {found}, but this release only supports format \
-         {supported}; use the release that wrote the log, or remove this member from the cluster and add it again with \
-         an empty data directory",
+        "log: {} was written by an earlier release in format {found}, and this release reads format {supported} alone; \
+         start it with the release that wrote it, or let this member join anew",
         .file.display()
     )]
     OlderFormat {
