@@ -12,6 +12,7 @@ import shutil
 import subprocess
 import time
 from collections.abc import Callable
+from contextlib import ExitStack
 from pathlib import Path
 
 from cluster import Cluster, empty_page_cache, kontiki
@@ -19,6 +20,7 @@ from standby import TIME_LIMIT_SECONDS, Follower, running
 
 FIRST_PORT = 25600
 HEARTBEAT_BYTES = 500
+PARTS = ["restart", "compaction", "defragmentation", "replacement", "standby", "backup", "restore"]
 SERVER = f"kontiki={shlex.quote(kontiki())} server"
 
 
@@ -52,14 +54,15 @@ def backup(cluster: Cluster, member: int) -> None:
     cluster.run(f"backup now --to {cluster.dir}/backups", [member])
 
 
-def standby(cluster: Cluster, _member: int) -> None:
-    with running(SERVER, FIRST_PORT + 100, members=1) as copy, Follower(cluster, copy) as follower:
-        wanted = int(cluster.status(0)["header"]["revision"])
-        deadline = time.monotonic() + TIME_LIMIT_SECONDS
-        while int(copy.status(0, timeout=60)["header"]["revision"]) < wanted:
-            if follower.process.poll() is not None or time.monotonic() > deadline:
-                raise SystemExit(f"the standby has not caught up:\n{follower.log.read_text()}")
-            time.sleep(0.5)
+def standby(cluster: Cluster, leftovers: ExitStack) -> None:
+    copy = leftovers.enter_context(running(SERVER, FIRST_PORT + 100, members=1))
+    follower = leftovers.enter_context(Follower(cluster, copy))
+    wanted = int(cluster.status(0)["header"]["revision"])
+    deadline = time.monotonic() + TIME_LIMIT_SECONDS
+    while int(copy.status(0, timeout=60)["header"]["revision"]) < wanted:
+        if follower.process.poll() is not None or time.monotonic() > deadline:
+            raise SystemExit(f"the standby has not caught up:\n{follower.log.read_text()}")
+        time.sleep(0.5)
 
 
 def restore(cluster: Cluster) -> float:
@@ -77,12 +80,11 @@ def restore(cluster: Cluster) -> float:
     return time.monotonic() - began
 
 
-ONLINE: dict[str, Callable[[Cluster, int], None]] = {
+ON_A_MEMBER: dict[str, Callable[[Cluster, int], None]] = {
     "restart": restart,
     "compaction": compaction,
     "defragmentation": defragmentation,
     "replacement": Cluster.replace,
-    "standby": standby,
     "backup": backup,
 }
 
@@ -93,9 +95,13 @@ def measure_online(cluster: Cluster, part: str, rate: int) -> str:
     stops_member = part in ("restart", "replacement")
     member = (leader + stops_member) % len(cluster.procs)
     load = f"put --prefix k/beat/ --keys {10 * rate} --clients 512 --rate {rate}"
-    with cluster.loaded(load, [leader]) as figures:
+    # The standby is removed after the load has ended, because deleting its directory would stall the shared disk.
+    with ExitStack() as leftovers, cluster.loaded(load, [leader]) as figures:
         began = time.monotonic()
-        ONLINE[part](cluster, member)
+        if part == "standby":
+            standby(cluster, leftovers)
+        else:
+            ON_A_MEMBER[part](cluster, member)
         seconds = time.monotonic() - began
         time.sleep(5)  # the file system may still be freeing what was replaced
     if stops_member and member == leader:
@@ -109,7 +115,7 @@ def main() -> None:
     parser.add_argument("--nodes", type=int, required=True)
     parser.add_argument("--members", type=int, choices=[1, 3], default=3)
     parser.add_argument("--rate", type=int, default=2_000, help="other writes per second")
-    parser.add_argument("--parts", nargs="+", choices=[*ONLINE, "restore"], default=[*ONLINE, "restore"])
+    parser.add_argument("--parts", nargs="+", choices=PARTS, default=PARTS)
     parser.add_argument("--cold", action="store_true", help="empty the page cache before each part, as if the store exceeded it")
     options = parser.parse_args()
     if "restore" in options.parts and "backup" not in options.parts:
@@ -118,7 +124,7 @@ def main() -> None:
         fill(cluster, options.nodes)
         print(f"| {int(cluster.status(0)['dbSizeInUse']) / 1e9:.1f} GB | Duration, s | Writes' p99, ms | Longest write, ms |")
         print("|---|--:|--:|--:|")
-        for part in [*ONLINE, "restore"]:
+        for part in PARTS:
             if part not in options.parts or (part == "replacement" and options.members == 1):
                 continue
             if options.cold:

@@ -2,6 +2,7 @@
 //!
 //! [`load`] copies etcd's database, [`replay`] applies the entries of its log, and [`save`] writes a database.
 
+pub mod freeing;
 pub mod load;
 pub mod replay;
 pub mod save;

@@ -1,12 +1,13 @@
 //! Receives a snapshot of etcd or Kontiki into a temporary file, and reads its history in bounded memory.
 
+use std::fs::File;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_api::rpc::SnapshotResponse;
-use kontiki_etcd_files::Database;
 use kontiki_etcd_files::schema::{self, Meta, Place};
+use kontiki_etcd_files::{Database, Error as FileError};
 use kontiki_etcd_recovery::standby::{CallError, Snapshot, SnapshotContents};
 use kontiki_kv::{KeyValue, Kv, Written};
 use tokio::sync::{mpsc, oneshot};
@@ -15,17 +16,24 @@ use tonic::Streaming;
 
 use super::link::broken_stream;
 use crate::download::append;
-use crate::etcd::{Error, load, spool_file};
-use crate::unpack::unpack;
+use crate::etcd::freeing::FreedInSteps;
+use crate::etcd::{Error, load, spool_file, temporary_file};
+use crate::unpack::unpack_into;
 
 /// A snapshot is given up if no part of it arrives for this long.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 /// The size of the portions in which the history is handed over.
 const PORTION_BYTES: usize = 1 << 20;
 
-enum History {
+enum Versions {
     Etcd(Database, Meta),
     Kontiki(Kv),
+}
+
+struct History {
+    versions: Versions,
+    /// The file from which `versions` reads. It is declared last, so that it is freed after that reader has been dropped.
+    _file: FreedInSteps,
 }
 
 pub struct SpooledSnapshot {
@@ -42,6 +50,7 @@ fn unusable(error: impl std::fmt::Display) -> CallError {
 pub async fn receive(mut parts: Streaming<SnapshotResponse>) -> Result<SpooledSnapshot, CallError> {
     let dir = std::env::temp_dir();
     let spool = spool_file(&dir).map_err(unusable)?;
+    let received = freed_in_steps(spool.file(), &dir).map_err(unusable)?;
     loop {
         let part = timeout(SILENCE_MAX, parts.message()).await;
         let part = part.map_err(|_| CallError::Unavailable("the transfer of its snapshot has stalled".to_owned()))?;
@@ -52,11 +61,15 @@ pub async fn receive(mut parts: Streaming<SnapshotResponse>) -> Result<SpooledSn
     }
     // Unlike the runtime's blocking tasks, a thread does not delay the exit of the command.
     let (sender, opened) = oneshot::channel();
-    std::thread::spawn(move || drop(sender.send(open(spool.path(), &dir))));
+    std::thread::spawn(move || drop(sender.send(open(spool.path(), received, &dir))));
     opened.await.map_err(unusable)?.map_err(unusable)
 }
 
-fn open(path: &Path, dir: &Path) -> Result<SpooledSnapshot, Error> {
+fn freed_in_steps(file: &File, dir: &Path) -> Result<FreedInSteps, Error> {
+    Ok(FreedInSteps::new(file).map_err(FileError::io("use a temporary file in", dir))?)
+}
+
+fn open(path: &Path, received: FreedInSteps, dir: &Path) -> Result<SpooledSnapshot, Error> {
     let (contents, history) = if Database::is_one(path) {
         let database = Database::open_snapshot(path, true)?;
         if !database.has_digest() {
@@ -67,15 +80,18 @@ fn open(path: &Path, dir: &Path) -> Result<SpooledSnapshot, Error> {
         let accounts = load::accounts(&database)?;
         let contents =
             SnapshotContents { revision: meta.compacted.max(1), compacted: meta.compacted, leases, accounts };
-        (contents, History::Etcd(database, meta))
+        (contents, History { versions: Versions::Etcd(database, meta), _file: received })
     } else {
-        let (state, _) = unpack(path, dir)?;
+        let file = temporary_file(dir)?;
+        let unpacked = freed_in_steps(&file, dir)?;
+        let (state, _) = unpack_into(file, path, dir)?;
+        drop(received); // the state has its own copy of everything
         let reader = state.reader();
         let leases = reader.leases()?;
         let accounts = reader.accounts();
         let contents =
             SnapshotContents { revision: reader.revision(), compacted: reader.compacted(), leases, accounts };
-        (contents, History::Kontiki(state))
+        (contents, History { versions: Versions::Kontiki(state), _file: unpacked })
     };
     Ok(SpooledSnapshot { contents, history: Arc::new(history), portions: None })
 }
@@ -113,9 +129,9 @@ fn read(history: &History, portions: &mpsc::Sender<Result<Vec<KeyValue>, Error>>
         bytes = 0;
         send(std::mem::take(&mut portion))
     };
-    match history {
-        History::Kontiki(state) => state.reader().history(&mut add)?,
-        History::Etcd(database, meta) => database.rows(schema::KEYS, |key, row| {
+    match &history.versions {
+        Versions::Kontiki(state) => state.reader().history(&mut add)?,
+        Versions::Etcd(database, meta) => database.rows(schema::KEYS, |key, row| {
             let version = load::version(database, meta, &key, row)?;
             version.or_else(|| bump_at(&key)).map_or(Ok(()), &mut add)
         })?,
