@@ -103,9 +103,9 @@ export async function links(page, open) {
 export async function brokenLinks(page, open) {
   const links = {
     'run=1;members+99': '`members` must be a number from 1 to 7, not `99`',
-    'run=7;seed+1': 'This run uses format 7, but this version supports only format 1',
+    'run=7;seed+1': 'This recipe (simulation script) uses format 7, but this playground supports only format 1',
     'run=1;2+fly+n1': '`fly` is not an action',
-    'run=1;ranges+on;groups+12': 'there are at most 6 ranges',
+    'run=1;ranges+on;groups+12': 'too many ranges: the limit is 6',
     'zip=bdRLTkJREITh': 'The run in this link cannot be read.',
   };
   for (const [fragment, text] of Object.entries(links)) {

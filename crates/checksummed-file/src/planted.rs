@@ -5,7 +5,7 @@
 //! contains none of this. With it, only builds with debug assertions compile.
 
 #[cfg(all(feature = "planted", not(debug_assertions)))]
-compile_error!("planted bugs are for test builds only: the feature `planted` needs debug assertions");
+compile_error!("the `planted` feature injects bugs for testing, so it requires a build with debug assertions");
 
 /// Always false in this build: no bug is planted.
 #[cfg(not(feature = "planted"))]

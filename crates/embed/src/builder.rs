@@ -301,7 +301,8 @@ impl<M: BatchMachine> Builder<M> {
             (None, None, _) => (self.peers.keys().chain([&me]).collect_set(), "Builder::peer"),
             _ => {
                 return Err(format!(
-                    "{me} must use only one of these: network addresses, an in-memory network, or a custom transport"
+                    "{me} must use only one kind of transport: network addresses, an in-memory network, or a custom \
+                     transport"
                 ));
             }
         };

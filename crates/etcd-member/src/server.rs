@@ -144,8 +144,8 @@ async fn serve(config: &mut ServerConfig, is_first_start: bool) -> Result<(), Se
             config.client_tls.trusted_ca_file.is_some() && config.listen_client.iter().all(|url| url.is_secure());
         if !needs_certificate && !member.store().auth_enabled() {
             tracing::warn!(
-                "authentication is disabled and no client certificate is required: whoever can connect, including web \
-                 pages that --cors allows, can read and write the default tenant and list the others"
+                "authentication is disabled and no client certificate is required: anyone who can connect, including \
+                 web pages that --cors allows, can read and write the default tenant's keys and list the other tenants"
             );
         }
         notify::ready();

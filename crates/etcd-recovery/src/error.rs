@@ -30,8 +30,8 @@ pub enum BackupError {
     #[error("backup {0} and the change log are from different clusters. Choose a different backup with --backup")]
     ForeignChanges(u32),
     #[error(
-        "the change log continues another history after revision {0}, probably because a running machine was cloned. \
-         The last state that can be restored from these files is --revision {0}"
+        "the change log records after revision {0} come from a diverged copy of the cluster, probably because a \
+         running machine was cloned. To restore the last state before the divergence, use --revision {0}"
     )]
     BrokenLink(i64),
     #[error("the change log files after revision {reached} have disappeared from {repository}")]
@@ -42,7 +42,9 @@ pub enum BackupError {
     ChangesCompacted(i64),
     #[error("another cluster has recently written to the backup directory {0}")]
     OtherWriter(String),
-    #[error("backups are waiting, because tenant {name} cannot be compared with its existing backups: {cause}")]
+    #[error(
+        "backups are on hold, because tenant {name} cannot be checked for divergence from its existing backups: {cause}"
+    )]
     NotCompared { name: String, cause: Box<BackupError> },
     #[error("the tenant {name} cannot be restored: {settings} lists it, but {problem}")]
     TenantWithoutBackup { name: String, settings: String, problem: String },

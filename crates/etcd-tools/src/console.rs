@@ -55,7 +55,8 @@ async fn serve(ConsoleArgs { port, no_open, mut settings }: ConsoleArgs) -> Resu
     settings.refuse_tenant()?;
     if settings.login.given().is_some() || settings.login.auth_jwt_token.is_some() {
         eprintln!(
-            "WARNING: this command ignores the user and the password. The console asks for them if it needs them"
+            "WARNING: this command ignores the credentials that you specified. The console prompts you to log in when \
+             necessary"
         );
     }
     settings.discover().await?;

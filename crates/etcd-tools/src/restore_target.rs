@@ -56,7 +56,10 @@ impl AmbiguousTenants {
     /// Completes the warning of `announce`.
     pub fn name_the_others(&self) {
         if let Some(others) = self.names.get(1..).filter(|others| !others.is_empty()) {
-            eprintln!("WARNING: the files of {} could also be from different copies of the cluster", others.join(", "));
+            eprintln!(
+                "WARNING: the backup files of {} may also come from different copies of the cluster",
+                others.join(", ")
+            );
         }
     }
 

@@ -90,8 +90,9 @@ pub enum LogError {
     },
     /// An earlier release wrote the log.
     #[error(
-        "log: {} was written by an earlier release in format {found}, and this release reads format {supported} alone; \
-         start it with the release that wrote it, or let this member join anew",
+        "log: {} was written by an earlier release in format {found}, but this release only supports format \
+         {supported}; use the release that wrote the log, or remove this member from the cluster and add it again with \
+         an empty data directory",
         .file.display()
     )]
     OlderFormat {
@@ -183,8 +184,8 @@ pub enum Damage {
     ForeignHeader(Identity),
     /// Both copies of a durable batch's header are damaged, so its contents are unknown.
     #[error(
-        "batch {sequence} and its row in the ledger (the segment's index file) are both invalid ({reason}), although \
-         the batch had been synced to disk ({proof})"
+        "the header of batch {sequence} and its copy in the ledger (the segment's index file) are both invalid \
+         ({reason}), although the batch is known to have been synced to disk ({proof})"
     )]
     Identity {
         /// The batch that should be here.

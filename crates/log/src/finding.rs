@@ -11,7 +11,8 @@ use crate::error::{BatchProblem, Damage};
 pub enum Finding {
     /// A write that a crash interrupted was cut off the end of the log. It was never reported as durable.
     #[error(
-        "log: {}: truncated a write at offset {offset} that was left incomplete by a crash: {problem}",
+        "log: {}: truncated the log at offset {offset} to discard a write that was left incomplete by a crash: \
+         {problem}",
         .file.display()
     )]
     Cut {
@@ -45,8 +46,8 @@ pub enum Finding {
     },
     /// A header or directory was damaged; its copy in the segment's ledger is valid.
     #[error(
-        "log: {}: the header at byte {offset} was corrupt ({damage}); its copy in the ledger (the segment's index \
-         file) is valid",
+        "log: {}: the header at byte {offset} was corrupt ({damage}); using the intact copy in the ledger (the \
+         segment's index file)",
         .file.display()
     )]
     Restored {
@@ -59,8 +60,8 @@ pub enum Finding {
     },
     /// A ledger was damaged or missing, but its segment is valid. Opening the log writes the ledger again.
     #[error(
-        "log: {}: the ledger was corrupt at byte {offset} ({damage}); this index file is rebuilt automatically from \
-         its segment when the log is opened",
+        "log: {}: this ledger (a segment's index file) was corrupt at byte {offset} ({damage}); it is rebuilt \
+         automatically from the segment when the log is opened",
         .file.display()
     )]
     Ledger {
@@ -73,7 +74,7 @@ pub enum Finding {
     },
     /// A segment's file is missing, or shorter than it was when it was created.
     #[error(
-        "log: {}: {damage}; the segment's ledger (index file) still records which entries were lost",
+        "log: {}: {damage}; the lost entries can still be identified from the ledger (the segment's index file)",
         .file.display()
     )]
     Short {

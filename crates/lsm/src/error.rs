@@ -21,7 +21,7 @@ pub enum Error {
         what: String,
     },
     /// A read with [`Access::MemoryOnly`](crate::Access::MemoryOnly) needs a block that is not in memory.
-    #[error("the read would have to wait for the disk")]
+    #[error("the read would block on disk I/O")]
     WouldBlock,
     /// The manifest is whole, but of another release.
     #[error(

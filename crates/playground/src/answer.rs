@@ -66,7 +66,9 @@ impl Playground {
                     Some("event") => Some(Stop::Event),
                     Some("election") => Some(Stop::Election),
                     Some("commit") => Some(Stop::Commit),
-                    Some(other) => return Err(format!("`{other}` is not event, election or commit")),
+                    Some(other) => {
+                        return Err(format!("unknown stop condition `{other}`: expected event, election or commit"));
+                    }
                 };
                 self.run(id)?.0.seek(Duration::from_micros(request.to), stop)?;
                 self.view(id)
@@ -108,7 +110,9 @@ impl Playground {
                     "recipe" => run.scenario().to_string(),
                     "golden" => export::golden(run)?,
                     "diagram" => export::diagram(run, *group),
-                    other => return Err(format!("`{other}` is not recipe, golden or diagram")),
+                    other => {
+                        return Err(format!("unknown export format `{other}`: expected recipe, golden or diagram"));
+                    }
                 };
                 Ok(json!({ "text": file }).to_string())
             }
@@ -118,7 +122,9 @@ impl Playground {
 
     fn add(&mut self, run: Run, group: GroupId) -> Result<String, String> {
         if self.runs.len() >= RUNS_MAX {
-            return Err(format!("the limit of {RUNS_MAX} runs has been reached; end one first"));
+            return Err(format!(
+                "cannot start another simulation run: at most {RUNS_MAX} can be open at once; end an existing run first"
+            ));
         }
         self.made += 1;
         self.runs.insert(self.made, (run, group));

@@ -99,10 +99,10 @@ impl Rule {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecipeError {
     /// The first line is missing.
-    #[error("invalid recipe: its first line must be `{HEAD}`")]
+    #[error("invalid recipe (simulation script): the first line must be `{HEAD}`")]
     NotARecipe,
     /// A newer version wrote it.
-    #[error("this run uses format {0}, but this version supports only format 1")]
+    #[error("this recipe (simulation script) uses format {0}, but this playground supports only format 1")]
     OtherFormat(String),
     /// A line cannot be read.
     #[error("line {line}: {problem}")]
@@ -142,7 +142,7 @@ impl Recipe {
         if word.starts_with(|first: char| first.is_ascii_digit()) {
             let at = time(word).ok_or_else(|| format!("`{word}` is not a time in seconds, up to 3600"))?;
             if self.steps.len() >= STEPS_MAX {
-                return Err(format!("a run has at most {STEPS_MAX} steps"));
+                return Err(format!("too many steps: a simulation run can have at most {STEPS_MAX}"));
             }
             let command = rest.parse().map_err(|error: CommandError| error.to_string())?;
             self.add(Step { at, command });
@@ -169,10 +169,10 @@ impl Recipe {
                 let known = Rule::ALL.iter().find(|(_, name)| *name == rest);
                 self.rule = known.ok_or_else(|| format!("there is no rule `{rest}`"))?.0;
             }
-            _ => return Err(format!("`{word}` is neither a setting nor a time")),
+            _ => return Err(format!("expected a setting name or a time in seconds, found `{word}`")),
         }
         if self.members + self.spares > MEMBERS_MAX {
-            return Err(format!("there are at most {MEMBERS_MAX} members, including spares"));
+            return Err(format!("too many members: the limit is {MEMBERS_MAX}, including spares"));
         }
         Ok(())
     }
@@ -266,13 +266,13 @@ mod tests {
             ("seed 7", "first line must be"),
             ("kontiki playground 2\nseed 7", "format 2"),
             ("kontiki playground 1\n\nmembers 9", "line 3: `members` must be a number from 1 to 7"),
-            ("kontiki playground 1\nmembers 5\nspares 3", "line 3: there are at most 7 members"),
+            ("kontiki playground 1\nmembers 5\nspares 3", "line 3: too many members: the limit is 7"),
             ("kontiki playground 1\nrule gravity", "no rule `gravity`"),
             ("kontiki playground 1\n1.2 explode", "line 2: `explode` is not an action"),
             ("kontiki playground 1\n3601 crash n1", "not a time"),
             ("kontiki playground 1\n99999999999999999999 crash n1", "not a time"),
             ("kontiki playground 1\n1.1234567 crash n1", "not a time"),
-            ("kontiki playground 1\nhello", "neither a setting nor a time"),
+            ("kontiki playground 1\nhello", "expected a setting name or a time"),
         ] {
             let error = text.parse::<Recipe>().expect_err(text).to_string();
             assert!(error.contains(problem), "{text}: {error}");

@@ -69,7 +69,8 @@ impl Run {
     pub fn of(scenario: Scenario) -> Result<Run, String> {
         if scenario.planted() != 0 && cfg!(not(feature = "broken")) {
             return Err(format!(
-                "this build enforces every rule; `{}` requires the build that can disable rules",
+                "this build of the playground cannot disable Raft's safety rules; `{}` requires a build with the \
+                 `broken` feature",
                 scenario.rule()
             ));
         }
@@ -265,7 +266,7 @@ impl Run {
     pub(crate) fn instruct(&mut self, instruction: Instruction) -> Result<(), String> {
         if let Some(violation) = &self.violation {
             return Err(format!(
-                "the run stopped because {} was violated; rewind the timeline first",
+                "the simulation stopped because {} was violated; rewind the timeline first",
                 violation.property
             ));
         }

@@ -152,7 +152,7 @@ impl Scenario {
                 Some("this kind of cluster cannot have spares".to_owned())
             }
             Variant::Copies if groups > 1 => Some("a cluster without consensus cannot have groups".to_owned()),
-            Variant::Ranges if groups > RANGES_MAX => Some(format!("there are at most {RANGES_MAX} ranges")),
+            Variant::Ranges if groups > RANGES_MAX => Some(format!("too many ranges: the limit is {RANGES_MAX}")),
             _ => None,
         }
     }
@@ -207,7 +207,7 @@ impl FromStr for Scenario {
 /// Parses a step, and adds it after all others that are not later.
 fn add_step(steps: &mut Vec<Timed>, at: Duration, text: &str) -> Result<(), CommandError> {
     if steps.len() >= STEPS_MAX {
-        return Err(CommandError(format!("a run has at most {STEPS_MAX} steps")));
+        return Err(CommandError(format!("too many steps: a simulation run can have at most {STEPS_MAX}")));
     }
     let position = steps.partition_point(|other| other.at <= at);
     steps.insert(position, Timed { at, instruction: text.parse()? });
@@ -244,7 +244,7 @@ mod tests {
         for (lines, problem) in [
             ("rule majority\nranges on", "line 3: only one of"),
             ("rule compaction\nrule majority", "line 3: this cannot be combined with `rule compaction`"),
-            ("ranges on\ngroups 7", "line 2: there are at most 6 ranges"),
+            ("ranges on\ngroups 7", "line 2: too many ranges: the limit is 6"),
             ("ranges on\nmembers 9", "line 3: `members` must be"),
         ] {
             let error = format!("kontiki playground 1\n{lines}").parse::<Scenario>().expect_err(lines).to_string();

@@ -192,7 +192,7 @@ fn a_majority_keeps_its_disks() {
     page.go(4_500);
     assert_eq!(page.act("wipe n2"), None);
     assert!(all(&page.view["members"]).map(|member| &member["disk"]["lost"]).eq(&[false, true, false]));
-    assert!(page.act("wipe n1").is_some_and(|error| error.contains("requires a backup")));
+    assert!(page.act("wipe n1").is_some_and(|error| error.contains("recovered from a backup")));
 
     let mut link = Page::start("seed 4; 4 write leader city Oslo; 5 wipe n2; 5 wipe n1");
     assert!(!link.go(6_000)["members"][0]["core"].is_null(), "not by a recipe either");

@@ -9,7 +9,7 @@
 //! compiler removes the bugs. With the feature, only builds with debug assertions compile.
 
 #[cfg(all(feature = "planted", not(debug_assertions)))]
-compile_error!("planted bugs are for test builds only: the feature `planted` needs debug assertions");
+compile_error!("the `planted` feature injects bugs for testing, so it requires a build with debug assertions");
 
 /// Whether this bug is active. In this build, no bug is.
 #[cfg(not(feature = "planted"))]

@@ -25,7 +25,10 @@ impl Barred {
         let keys = trust.intermediate_keys(presented).ok_or("the certificate is no longer trusted")?;
         let mut authorities = barred.iter().filter_map(|der| Certificate::read(der).ok());
         match authorities.find(|authority| keys.iter().any(|key| key == authority.key.bits)) {
-            Some(authority) => Err(format!("the certificate's CA, {}, is for clients, not peers", authority.name())),
+            Some(authority) => Err(format!(
+                "the certificate's CA, {}, is trusted only for client certificates, not for peer certificates",
+                authority.name()
+            )),
             None => Ok(()),
         }
     }

@@ -17,8 +17,8 @@ pub enum SecondWriter {
     #[error("another copy of this cluster writes backups to {0}: stop it, or change its --backup-to")]
     Active(String),
     #[error(
-        "cannot check whether another copy of this cluster writes backups: {0}. Make that branch readable, or move it \
-         out of the destination"
+        "cannot check whether another copy of this cluster writes backups: {0}. Make that backup directory \
+         readable, or move it out of the destination"
     )]
     Unknown(DestinationError),
 }

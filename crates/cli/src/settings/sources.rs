@@ -120,9 +120,10 @@ impl Settings {
             return match value {
                 Node::Null => Ok(()),
                 // A store that ignored these would run without the protection that its operator expects.
-                Node::Map(_) if name.ends_with("security") => {
-                    Err(format!("{origin} applies only to the etcd store: in this file, each flag is a top-level key"))
-                }
+                Node::Map(_) if name.ends_with("security") => Err(format!(
+                    "{origin} is a nested section, which only the etcd store supports: in this file, set each flag \
+                     as a top-level key"
+                )),
                 // The same goes for a key or a certificate whose name is misspelled.
                 _ if resembles_backup_key(&name) => Err(format!("{origin}: {NOT_THE_BACKUP_KEY}")),
                 _ if find(command, &format!("{name}-file")).is_some()
@@ -304,10 +305,7 @@ mod tests {
             (b"trusted-ca-file: ''", "f, line 1: trusted-ca-file: the value is empty"),
             (b"backup-age-identity: a", "f, line 1: backup-age-identity: unknown setting"),
             (b"zone: K\xf6ln", "f, line 1: zone is neither UTF-8 nor UTF-16"),
-            (
-                b"client-transport-security:\n  cert-file: a",
-                "f, line 1: client-transport-security applies only to the etcd store",
-            ),
+            (b"client-transport-security:\n  cert-file: a", "f, line 1: client-transport-security is a nested section"),
         ] {
             let error = gather(&[], &[], file).unwrap_err();
             assert!(error.starts_with(expected), "{error}");

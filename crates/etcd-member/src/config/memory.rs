@@ -30,7 +30,10 @@ pub fn restart_if_memory_is_scarce() {
         Ok(program) => Command::new(program).arg0(name).args(words).env(PURGE_DELAY, "0").exec(),
         Err(error) => error,
     };
-    eprintln!("WARNING: cannot restart with {PURGE_DELAY}=0: {failed}. Set that environment variable yourself");
+    eprintln!(
+        "WARNING: cannot restart this process with {PURGE_DELAY}=0 to reduce its memory usage: {failed}. Set that \
+         environment variable yourself"
+    );
 }
 
 /// The parts of a member's memory that no flag sets.

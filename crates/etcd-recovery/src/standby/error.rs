@@ -28,12 +28,12 @@ pub enum HookError {
     NotStarted(io::ErrorKind),
     #[error("{0}")]
     Exited(ExitStatus),
-    #[error("it did not finish within {0:?}")]
+    #[error("the command did not finish within {0:?}")]
     TimedOut(Duration),
 }
 
 const START_OVER: &str = "The standby's data has been left as it is. To start over, replace the standby with an empty \
-                          cluster or tenant. If it is an etcd, seed it with `kontiki export`";
+                          cluster or tenant. If it is an etcd cluster, seed it with `kontiki export`";
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StandbyError {
@@ -91,7 +91,7 @@ pub enum StandbyError {
     OtherPrefix(String),
     #[error("the standby follows another cluster ({0}), and {1}: check --from and --to")]
     OtherSource(String, &'static str),
-    #[error("this replication was set up with another cluster ({0}): check --from and --to")]
+    #[error("replication was originally set up with another cluster ({0}): check --from and --to")]
     OtherPeer(String),
     #[error(
         "a cutover is in progress: finish it with `kontiki standby promote`, or undo it with `kontiki standby abort`"
@@ -99,8 +99,8 @@ pub enum StandbyError {
     CutoverInProgress,
     #[error(
         "the target (--to) is not a standby of the source: check the order of --from and --to, or run `kontiki standby \
-         follow`. After a cutover, the former source stays fenced until a follower has made it a standby, which takes a \
-         few seconds with --keep-way-back"
+         follow`. After a cutover, the former source stays fenced until that command has turned it into a standby, \
+         which takes a few seconds with --keep-way-back"
     )]
     NotStandby,
     #[error(
@@ -155,9 +155,9 @@ pub enum StandbyError {
     #[error("{0}. To cut over regardless, stop the clients yourself, and pass --ignore-clients")]
     CannotSeeClients(&'static str),
     #[error(
-        "etcd's /metrics does not respond in time at {}, so clients that are still connected there cannot be detected. \
-         If that member is down, leave it out of --from. To cut over regardless, stop the clients yourself, and pass \
-         --ignore-clients",
+        "the request for etcd's /metrics timed out at {}, so clients that are still connected there cannot be \
+         detected. If that member is down, leave it out of --from. To cut over regardless, stop the clients yourself, \
+         and pass --ignore-clients",
         .0.join(", ")
     )]
     MetricsStalled(Vec<String>),
@@ -171,7 +171,7 @@ pub enum StandbyError {
     FenceUnconfirmed(Box<StandbyError>),
     #[error(
         "etcd has only {0} bytes left below its quota. In etcd 3.4 and 3.5, a rejected write can then raise a NOSPACE \
-         alarm, which lets deletions through the fence. Compact and defragment etcd, or raise its \
+         alarm, which allows delete requests to bypass the write fence. Compact and defragment etcd, or raise its \
          --quota-backend-bytes. To cut over regardless, stop the clients yourself, and pass --ignore-clients"
     )]
     EtcdNearlyFull(u64),
@@ -181,9 +181,9 @@ pub enum StandbyError {
     )]
     EtcdHasTakenOver,
     #[error(
-        "this etcd is not marked as a standby, so either it has already been promoted, or it has received no changes \
-         since the cutover to Kontiki. To use its old data anyway, stop all Kontiki members, and run `etcdctl alarm \
-         disarm`"
+        "this etcd cluster is not marked as a standby, so either it has already been promoted, or it has received no \
+         changes since the cutover to Kontiki. To use its old data anyway, stop all Kontiki members, and run `etcdctl \
+         alarm disarm`"
     )]
     EtcdNeverFollowed,
     #[error(
@@ -203,7 +203,7 @@ pub enum StandbyError {
          source, and then run `kontiki standby detach`"
     )]
     PrefixStaysOpen,
-    #[error("the standby has been promoted as an independent copy, so it has no source any more")]
+    #[error("the standby has been promoted as an independent copy, so it no longer has a source")]
     IndependentCopy,
     #[error("the --switch command failed: {0}")]
     Switch(HookError),
@@ -217,7 +217,7 @@ pub enum StandbyError {
          that accept writes. Promote without --force. To get a copy for tests, add --independent-copy"
     )]
     SourceIsAlive(String),
-    #[error("{0} needs an etcd as the source (--from), and a Kontiki store as the standby (--to)")]
+    #[error("{0} requires an etcd cluster as the source (--from) and a Kontiki store as the standby (--to)")]
     NotFromEtcd(&'static str),
     #[error("the proxy cannot switch to a Kontiki store (--to) that was set up by an import or with --prefix")]
     NotWholeStore,

@@ -182,7 +182,9 @@ impl<'c> Cluster<'c> {
         // Otherwise the listing could have the branch to which the cluster has just moved.
         process.wait(self.host.catch_up())??;
         if own(self.host, lineage) == self.branch {
-            tracing::warn!("a copy of this cluster may have written backups; moving all tenants to new directories");
+            tracing::warn!(
+                "a copy of this cluster may have written backups; switching all tenants to new backup directories"
+            );
             // The present branch may have no directory at this destination.
             let number = Branch::after(lineage, &names).number.max(self.branch.number.saturating_add(1));
             process.wait(self.host.issue_backup_token(Host::SETTINGS_ID, number, None))??;

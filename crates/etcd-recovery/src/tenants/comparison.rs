@@ -130,7 +130,10 @@ impl Comparison {
                 finished => return finished,
             }
         }
-        tracing::warn!("the tenant directory is unavailable; continuing the default tenant's backups in a new branch");
+        tracing::warn!(
+            "the tenant directory (the cluster's list of tenants) is unavailable; continuing the default tenant's \
+             backups in a new branch (a separate series of backups)"
+        );
         cluster.seal_if_named(directory)?;
         self.0.lock().is_default_apart = true;
         Ok(())

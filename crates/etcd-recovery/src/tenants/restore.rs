@@ -39,9 +39,10 @@ pub enum RestoreError {
     )]
     ChangesOfCopy { directory: String, backup: BackupName },
     #[error(
-        "cannot confirm that the files in {directory} belong to this tenant's history. They may be from a copy of this \
-         cluster, or from before a rollback or a forced recovery, or the tenant may be corrupt or lack a quorum. To \
-         restore them anyway, use --backup {backup}. To replay the change log, also add --latest, --time or --revision"
+        "cannot confirm that the files in {directory} belong to this tenant's current lineage. They may be from a copy \
+         of this cluster, or from before a rollback or a forced recovery, or the tenant may be corrupt or lack a \
+         quorum. To restore them anyway, use --backup {backup}. To replay the change log, also add --latest, --time or \
+         --revision"
     )]
     OtherHistory { directory: String, backup: BackupName },
     #[error(
@@ -57,9 +58,9 @@ pub enum RestoreError {
     )]
     NotBackedUp { name: String },
     #[error(
-        "the tenant's newest backup ({}) was taken without the other tenants, possibly from a copy of the cluster. Use \
-         --backup to select a backup taken by `kontiki backup now --all`, or --time to select a time that scheduled \
-         backups cover",
+        "the tenant's newest backup ({}) was taken separately from the other tenants' backups, possibly from a copy of \
+         the cluster. Use --backup to select a backup taken by `kontiki backup now --all`, or --time to select a time \
+         that scheduled backups cover",
         time::show(*.time_ms)
     )]
     LoneBackup { time_ms: u64 },

@@ -206,8 +206,9 @@ impl Tenants {
 fn warn_of_lone_backup(tenant: &str, best: &BackupName, chosen: &Chain) {
     if chosen.until() < best.time {
         eprintln!(
-            "Warning: tenant {tenant} is restored without its manual backup {}, which was taken without the other \
-             tenants. The manual backup has no newer keys, but may have newer users, roles or leases",
+            "Warning: the restore of tenant {tenant} does not use its manual backup {}, which was taken separately \
+             from the other tenants' backups. The manual backup has no newer keys, but may have newer users, roles or \
+             leases",
             best.number
         );
     }
@@ -267,7 +268,7 @@ pub fn chain_with_tenants(location: &Location, found: &Lineage, target: Target, 
     };
     if chain.until() < lone.time {
         eprintln!(
-            "Warning: starting from backup {} instead of the manual backup {}, which was taken without the tenants. \
+            "Warning: starting from backup {} instead of the manual backup {}, which covers only the default tenant. \
              The manual backup has no newer keys, but may have newer users, roles or leases. To use it, omit --all",
             chain.base.name.number, lone.number
         );

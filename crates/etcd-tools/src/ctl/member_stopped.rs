@@ -18,22 +18,23 @@ const NOTICED_WITHIN: Duration = Duration::from_secs(5);
 /// Why a member must not be replaced. The strongest evidence comes first.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 pub enum Objection {
-    #[error("it is still responding at {0}. Stop it first")]
+    #[error("the member is still responding at {0}. Stop it first")]
     Responds(String),
-    #[error("it is still responding to the other members, although this command cannot reach it. Stop it first")]
+    #[error("the member is still responding to its peers, although this command cannot reach it. Stop it first")]
     RespondsToPeers,
     #[error(
-        "its process is running but not responding. Resume or restart the member, or stop it if its data is lost. If \
-         only a proxy is listening at its peer URLs, use `member remove` and `member add`"
+        "the member's process is running but not responding. Resume or restart the member, or stop it if its data is \
+         lost. If the member has already stopped and a proxy is accepting connections at its peer URLs, use `member \
+         remove` and `member add` instead"
     )]
     Hung,
     #[error(
-        "another member ({0}) is still connected to it. Stop the member that you are replacing first. If its machine \
-         has just failed, try again in 30 seconds"
+        "a peer ({0}) is still connected to the member that you are replacing. Stop the member before you replace it. \
+         If its machine has just failed, try again in 30 seconds"
     )]
     Connected(String),
     #[error(
-        "no other member could confirm that it has stopped. Point --endpoints directly at a running member, or use \
+        "no peer could confirm that the member has stopped. Point --endpoints directly at a running member, or use \
          `member remove` and `member add`"
     )]
     Unconfirmed,

@@ -231,8 +231,9 @@ pub fn saved_settings(
         for other in ended_admissions(tenant, then, &newest) {
             let name = &tenant.name;
             eprintln!(
-                "WARNING: tenant {name} does not admit tenant {other}, because that access was later revoked, or that \
-                 tenant was deleted. To grant access again, use `kontiki tenant set {name} --admit`"
+                "WARNING: tenant {name} will not accept the certificates of tenant {other}, because that access was \
+                 later revoked or that tenant was deleted. To grant access again, use `kontiki tenant set {name} \
+                 --admit`"
             );
             tenant.admits.remove(&other);
         }
@@ -262,8 +263,8 @@ fn warn_of_later_changes(tenant: &SavedTenant, then: &Identities, newest: &Ident
             None => "unbound".to_owned(),
         };
         eprintln!(
-            "WARNING: the common name {common_name:?} is not bound to tenant {name}, because it was {change} after \
-             --time. To bind it again, use `kontiki tenant set {name} --bind`"
+            "WARNING: the common name {common_name:?} is not bound to tenant {name}, because it was {change} after the \
+             time given in --time. To bind it again, use `kontiki tenant set {name} --bind`"
         );
     }
     if newest.is_reused(name, own) {

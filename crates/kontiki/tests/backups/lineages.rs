@@ -241,7 +241,7 @@ async fn a_change_log_that_continues_another_history_is_neither_verified_nor_res
     let foreign = other.files("changes").into_iter().rfind(|file| file.extension().unwrap() == "changes").unwrap();
     copy(&foreign, &folder.path.join(&id).join("changes"));
     for command in ["verify", "restore"] {
-        has(&folder.command(command, &[]).unwrap_err(), "continues another history after revision 3");
+        has(&folder.command(command, &[]).unwrap_err(), "after revision 3 come from a diverged copy");
     }
     has(&folder.command("restore", &["--revision=3"]).unwrap(), "at revision 3 ");
 }

@@ -99,7 +99,7 @@ async fn released_backups_restore_all_tenants_with_their_settings_and_change_log
         let endpoint = cluster.client_url(0);
         let warnings = fixture.warnings(&format!("tenant restore --all {FROM_BACKUPS} {ROOT} --endpoints={endpoint}"));
         let (_, later) = warnings.split_once("restoring locked together with the other tenants").expect(&warnings);
-        assert!(later.contains("the files of shop, standby could also be from different copies"), "{warnings}");
+        assert!(later.contains("files of shop, standby may also come from different copies"), "{warnings}");
         let warnings = fixture.warnings(&format!("backup restore --all {FROM_BACKUPS} --without-ports --data-dir=all"));
         assert!(warnings.contains("default, locked, shop, standby together with the other tenants"), "{warnings}");
         fixture.assert_matches("shop", &endpoint);

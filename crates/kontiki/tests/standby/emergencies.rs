@@ -150,7 +150,7 @@ async fn a_prefix_without_authentication_is_never_reported_as_fenced() {
 async fn the_commands_for_a_migration_refuse_a_kontiki_source() {
     let (_first, _second, replication) = two_clusters(&[]).await;
     for line in ["standby proxy --listen=127.0.0.1:0", "standby follow --keep-way-back --isolated-etcd"] {
-        assert_contains(&fails(&replication.command(line)), "needs an etcd as the source");
+        assert_contains(&fails(&replication.command(line)), "etcd cluster as the source");
     }
 }
 

@@ -177,6 +177,6 @@ async fn a_restore_of_an_earlier_backup_does_not_revive_an_admission() {
     let new = Site::start(1, &[]).await;
     let all = format!("tenant restore --all --from {from} --time {time}");
     let (status, _, warned) = run(new.cluster.directory(), &new.words(&all));
-    assert!(status.success() && warned.contains("does not admit tenant revoked"), "{warned}");
+    assert!(status.success() && warned.contains("certificates of tenant revoked"), "{warned}");
     assert_eq!(new.json("tenant show shop")["admits"], json!(["kept"]));
 }

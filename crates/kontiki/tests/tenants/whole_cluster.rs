@@ -360,7 +360,7 @@ async fn a_backup_of_one_tenant_neither_joins_nor_breaks_a_backup_of_the_whole_c
     put_both(&site, "alone");
     site.told(&format!("backup now --tenant shop --keep 1 --to {to}"));
     let error = restore(&Site::prepare(1, &[]), 0, destination, &[]).unwrap_err();
-    assert!(error.contains("taken without the other tenants"), "{error}");
+    assert!(error.contains("taken separately from the other tenants"), "{error}");
     site.told(&format!("backup now --keep 1 --to {to}"));
     assert_eq!(restored(destination, &["--backup=1"]).await, ["together", "together"]);
 

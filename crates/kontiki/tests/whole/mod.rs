@@ -85,7 +85,7 @@ pub async fn says(cluster: &Cluster, index: usize, from: usize, words: &[&str]) 
 const SAYS: Duration = Duration::from_secs(20);
 /// Words in the log of a member that has found damage.
 pub const FOUND: &[&str] =
-    &["damage", "corrupt", "checksum", "lost entries", "truncated a write", "cannot be read", "cannot read"];
+    &["damage", "corrupt", "checksum", "lost entries", "incomplete by a crash", "cannot be read", "cannot read"];
 /// Words in the log of a member after a repair.
 pub const REPAIRED: &[&str] = &["mended", "repaired", "installing a snapshot"];
 

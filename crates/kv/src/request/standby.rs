@@ -243,13 +243,13 @@ pub enum Action {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Refusal {
     /// The epoch, the phase or the revision is not the one that the command expects.
-    #[error("the state of the standby has changed in the meantime")]
+    #[error("the standby's replication state has changed since the request was made")]
     Superseded,
     /// The store has data of its own.
     #[error("the target already contains data")]
     NotEmpty,
     /// A change does not continue the history of its key.
-    #[error("revision {revision} does not continue the standby's history of key \"{}\"", key.escape_ascii())]
+    #[error("revision {revision} is inconsistent with the standby's MVCC history of key \"{}\"", key.escape_ascii())]
     Diverged {
         /// The revision of the change.
         revision: i64,

@@ -30,7 +30,7 @@ pub(super) enum Refusal {
     NoLeader,
     #[error("there are no learners; add a spare member with `member add-learner` first")]
     NoLearners,
-    #[error("the leader must first commit its log and replicate it to the learners; try again later")]
+    #[error("the leader must first commit all of its log entries and replicate them to the learners; try again later")]
     NotCaughtUp,
 }
 

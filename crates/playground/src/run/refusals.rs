@@ -78,7 +78,10 @@ impl Run {
                 if self.groups().into_iter().all(keeps_majority) {
                     return Ok(());
                 }
-                Err(format!("cannot wipe {id}'s disk: unless a majority of disks survives, recovery requires a backup"))
+                Err(format!(
+                    "cannot wipe {id}'s disk: a majority of the voters must keep their data, or the cluster could only \
+                     be recovered from a backup"
+                ))
             }
             Command::Request(Request { key, call: Call::Write(at), .. })
                 if key == SPLIT && self.scenario.variant == Variant::Ranges =>

@@ -89,7 +89,8 @@ pub fn run(directory: &Directory, args: &ListArgs) -> Result<(), Failure> {
         eprintln!("Some members are still using an old certificate. Copy the renewed *.crt files to their machines.");
     } else if rows.iter().any(|row| row.expiry.is_ok() && row.status() != "ok") {
         eprintln!(
-            "Run `kontiki cert renew`, with --ca if a CA is affected, and copy the new certificates to their machines."
+            "Run `kontiki cert renew` (with --ca if a CA is affected), and copy the new certificates to the machines \
+             that use them."
         );
     }
     if rows.iter().all(|row| row.status() == "ok") { Ok(()) } else { Err(Failure::silent()) }

@@ -39,7 +39,10 @@ pub enum CopyError {
     DestinationHasKeys(Bytes),
     #[error("key \"{}\" has a TTL, but TTLs are not enabled in the destination", .0.escape_ascii())]
     TtlNotEnabled(Bytes),
-    #[error("the source's key \"{}\" is reserved for keyspaces in the destination", .0.escape_ascii())]
+    #[error(
+        "cannot copy key \"{}\": it is in a key range that the destination reserves for keyspaces",
+        .0.escape_ascii()
+    )]
     KeyOfKeyspace(Bytes),
     #[error("the copy would delete {deleted} of the {existing} selected {kind} keys in the destination")]
     DeletesMostKeys { kind: KeyKind, deleted: u64, existing: u64 },

@@ -38,13 +38,13 @@ pub enum RestoreError {
     #[error("a restore requires an empty cluster, but {0}")]
     NotEmpty(Occupant),
     #[error(
-        "nothing was restored: the backup has permissions, but store {0} cannot enforce them, so every client would \
-         have full access"
+        "nothing was restored: the backup contains access control rules, but store {0} cannot enforce them, so every \
+         client would have full access"
     )]
     PermissionsNotEnforced(StoreId),
-    #[error("the restore of a different backup has not finished ({})", .mark.escape_ascii())]
+    #[error("this cluster has an unfinished restore from a different backup ({})", .mark.escape_ascii())]
     OtherRestore { mark: Bytes },
-    #[error("another restore has taken over the cluster, so this restore made no changes")]
+    #[error("another restore has claimed this cluster, so this restore made no changes")]
     TakenOver,
     #[error(
         "this restore stopped because another run of the same restore has already finished and opened the cluster to \

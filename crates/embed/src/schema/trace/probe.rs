@@ -38,7 +38,7 @@ pub struct Notes {
 
 /// Ends a run.
 #[derive(Debug, thiserror::Error)]
-#[error("the type is only being examined")]
+#[error("deserialization was stopped on purpose while tracing the type's schema")]
 pub struct Stop;
 
 impl de::Error for Stop {

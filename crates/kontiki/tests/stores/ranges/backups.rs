@@ -145,7 +145,7 @@ async fn a_restore_takes_only_a_whole_file_and_an_empty_cluster_and_can_be_repea
         target.terminal.refuses(&format!("--command-timeout=1s {line}"), "a restore has not finished").await;
     }
     target.terminal.refuses("gc --keep 0s", "a restore has not finished").await;
-    target.terminal.refuses("restore small", "a different backup has not finished").await;
+    target.terminal.refuses("restore small", "restore from a different backup").await;
     target.terminal.refuses("backup small", "has not finished").await;
     assert_eq!(std::fs::read(target.terminal.path("small")).unwrap(), small, "a failed backup leaves the earlier file");
     assert_eq!(target.terminal.path("").read_dir().unwrap().count(), 4, "and no temporary one");
@@ -184,10 +184,7 @@ async fn a_restore_gives_way_to_one_that_has_begun_a_moment_earlier_unless_that_
         }
         ask(Placement::PutSetting(RESTORE_MARK.into(), "other".into())).await;
     };
-    tokio::join!(
-        cluster.terminal.refuses("restore empty", "a different backup has not finished (other)"),
-        other_goes_on
-    );
+    tokio::join!(cluster.terminal.refuses("restore empty", "restore from a different backup (other)"), other_goes_on);
 
     ask(Placement::DeleteSettings(Span::new(RESTORE_MARK, ""))).await;
     cluster.terminal.text("restore empty").await;

@@ -152,7 +152,7 @@ async fn a_copy_stays_within_its_keyspaces_and_its_prefix() {
     // No keyspace has this ID yet, but one could be created during the copy.
     commit(&shop, &[("x\0\0\x70key", "c")]).await;
     new.terminal
-        .refuses(&format!("{from} --txn --tikv-keyspace shop --replace --force"), "reserved for keyspaces")
+        .refuses(&format!("{from} --txn --tikv-keyspace shop --replace --force"), "reserves for keyspaces")
         .await;
     assert_eq!(new.terminal.json(&format!("{from} --txn --verify-only")).await["verified"], true);
 }
@@ -229,7 +229,7 @@ async fn a_key_that_only_looks_like_one_of_a_keyspace_is_never_left_out() {
     old.terminal.until("keyspace list", |list| !list.to_string().contains("\"gone\"")).await;
     commit(&old.client, &[("a", "1"), ("x\0hash", "2")]).await;
     let export = format!("export --txn --to {}", new.terminal.endpoints);
-    old.terminal.refuses(&export, "reserved for keyspaces").await;
+    old.terminal.refuses(&export, "reserves for keyspaces").await;
     let files = keyspace(&new, "files").await;
     assert_eq!(old.terminal.json(&format!("{export} --tikv-keyspace files")).await["keys"], 2);
     assert!(state(&files, None).await.unwrap().ends_with("hash=2"));
