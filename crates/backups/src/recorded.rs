@@ -57,7 +57,7 @@ impl<'d> Recorded<'d> {
 
     /// A warning for whoever combines the backup at this position with other files, unless it is covered.
     pub fn ambiguity(&self, position: u64) -> Option<String> {
-        warning(self.covers(position), "the backup was written below feature level 1")
+        warning(self.covers(position), "the backup was taken before the cluster reached feature level 1")
     }
 
     /// A warning unless each of these backups is marked.
@@ -65,7 +65,7 @@ impl<'d> Recorded<'d> {
         let are_marked = self.marks().map(|marks| positions.iter().all(|position| marks.contains(position)));
         warning(
             are_marked,
-            "their directory has backups without a recorded history, such as those of an earlier release",
+            "their directory has backups without a recorded timeline history, such as backups from an earlier release",
         )
     }
 }
@@ -74,12 +74,12 @@ fn warning(is_recorded: Result<bool, DestinationError>, reason: &str) -> Option<
     let reason = match is_recorded {
         Ok(true) => return None,
         Ok(false) => reason.to_owned(),
-        Err(error) => format!("the record of their history cannot be listed ({error})"),
+        Err(error) => format!("the records of their timeline history cannot be listed ({error})"),
     };
     Some(format!(
-        "nothing shows that these files are from one copy of the cluster, because {reason}. If a clone of the cluster, \
-         or members left over from a forced recovery, could write to this destination, restoring the files may produce \
-         a state that never existed"
+        "cannot confirm that these files all come from the same copy of the cluster, because {reason}. If a clone of \
+         the cluster, or members left over from a forced recovery, could write to this destination, restoring the \
+         files may produce a state that never existed"
     ))
 }
 

@@ -62,7 +62,7 @@ pub struct DumpArgs {
     /// Print only keys last modified at or before this revision
     #[arg(long, default_value_t = i64::MAX, hide_default_value = true, value_name = "REVISION")]
     pub max_revision: i64,
-    /// Output format. In JSON, keys and values are base64-encoded, as in etcdctl
+    /// Output format. JSON output has one object per line, with base64-encoded keys and values as in etcdctl
     #[arg(short, long, default_value = "simple", value_name = "FORM")]
     pub write_out: Form,
 }

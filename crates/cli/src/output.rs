@@ -15,7 +15,7 @@ use crate::Failure;
 pub enum Form {
     /// Human-readable text
     Simple,
-    /// JSON. `dump` prints one object per line
+    /// JSON
     Json,
 }
 

@@ -86,7 +86,7 @@ impl Description {
             Some(_) => return self.conflict(written),
         };
         Some(format!(
-            "the cluster has agreed on {lacking}, which this release cannot decode. Run a newer release. To be able to \
+            "the cluster has enabled {lacking}, which this release cannot decode. Run a newer release. To be able to \
              roll back future upgrades, use Builder::hold_feature_level"
         ))
     }

@@ -114,7 +114,10 @@ impl<'a> Versioned<'a> {
             Origin::Described(written) => check_state(self.version, written, &trace::trace::<T>())?,
             Origin::Probe => {
                 PROBED.set(Some(trace::trace::<T>()));
-                return Err("the node is only asking which versions the application can decode".into());
+                return Err(
+                    "decoding was stopped on purpose: the node is only probing which versions the application supports"
+                        .into(),
+                );
             }
         }
         whole(&self.bytes)

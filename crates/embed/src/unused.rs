@@ -29,7 +29,7 @@ pub fn undo_on_failure<T>(
         && Contents::of(disk, &dir.join("log")) == Contents::Nothing
         && let Err(error) = remove(&**disk, dir)
     {
-        tracing::warn!(dir = %dir.display(), %error, "could not remove the files that this failed start has created");
+        tracing::warn!(dir = %dir.display(), %error, "could not remove the files created by this failed startup");
     }
     opened
 }

@@ -47,15 +47,15 @@ pub(crate) fn finding(row: &Row, duty: &str, complaint: &str) -> Finding {
             "install a valid certificate and its key. The member reloads them without a restart"
         }
         Some(Duty::ReReplication) => {
-            "add the missing members with `kontiki ctl member add`, and make sure that they run and have disk space. If \
-             the cluster is meant to stay at its current size, set --expected-voters to that size"
+            "add the missing members with `kontiki ctl member add`, and make sure that they are running and have free \
+             disk space. If the cluster is meant to stay at its current size, set --expected-voters to that size"
         }
         Some(Duty::Standby) => {
             "run `kontiki standby status` for details, and make sure that `kontiki standby follow` is running"
         }
         Some(Duty::Backup) if complaint.contains(kontiki_health::duty::SECOND_WRITER) => {
-            "look for members that were started from copies of this cluster's data directories. This finding ends 15 \
-             minutes after their last backup file"
+            "look for members that were started from copies of this cluster's data directories. This finding clears 15 \
+             minutes after those members write their last backup file"
         }
         Some(Duty::Backup | Duty::ChangeLog) => {
             "make sure that the member can write to the backup destination (--backup-to). It retries automatically"

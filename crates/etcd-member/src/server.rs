@@ -88,7 +88,7 @@ fn start(words: &[String]) -> Result<(), ServerError> {
 /// Leaves the data directory as empty as it was, so that the next start follows its flags.
 fn undo_first_start(config: &ServerConfig, reason: Option<&StopReason>) {
     if let Err(error) = kontiki_store::undo_first_start(&config.data_dir, config.wal_dir.as_deref(), reason) {
-        tracing::warn!(%error, "could not remove the files that this failed start has created");
+        tracing::warn!(%error, "could not remove the files created by this failed startup");
     }
 }
 

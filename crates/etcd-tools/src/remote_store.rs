@@ -75,7 +75,8 @@ impl RemoteStore<'_> {
             let first = response.into_inner().message().await.map_err(|status| connection.failure(&status))?;
             first.and_then(|first| History::decode(&first.blob)).ok_or_else(|| {
                 Failure::error(
-                    "a member did not report the cluster's history: list only members of this release in --endpoints",
+                    "a member did not report the cluster's timeline history: list only members that run this release \
+                     in --endpoints",
                 )
             })
         };

@@ -197,7 +197,10 @@ async fn measure(context: &Context, seconds: u64, depth: u8) -> Result<Load, Fai
                 .ok()
                 .filter(|sample: &Sample| sample.seconds > 0.0)
                 .ok_or_else(|| "cannot parse the response".to_owned()),
-            404 => Err("this needs an administrator's certificate, and a member of Kontiki 0.1.4 or later".to_owned()),
+            404 => Err(
+                "this command requires an administrator's certificate and a member that runs Kontiki 0.1.4 or later"
+                    .to_owned(),
+            ),
             _ => {
                 let refusal: Value = serde_json::from_str(&response.body).unwrap_or_default();
                 Err(printable(

@@ -113,7 +113,7 @@ enum Command {
     Export(Box<export::ExportArgs>),
     /// Diagnose problems with a host and a cluster, and recommend fixes
     ///
-    /// Exit status: 0 if no problems were found, 1 otherwise
+    /// Exit status: 0 if there are no findings, 1 if there are any, 2 if the command itself failed
     Doctor(Box<doctor::DoctorArgs>),
     /// Verify the integrity of the data directory of a stopped member or store
     ///

@@ -74,7 +74,7 @@ pub struct BenchArgs {
     /// Number of dormant tenants. 0 skips the dormant tenant phase
     #[arg(long, default_value_t = 10_000, value_name = "N")]
     pub tenants: usize,
-    /// Number of live tenants, which have watches and writes. 0 skips the live tenant and noisy neighbour phases
+    /// Number of live tenants, which have watches and writes. 0 skips the live tenant and noisy neighbor phases
     #[arg(long, default_value_t = 200, value_name = "N")]
     pub live: usize,
     /// Number of running control planes, each with 60 connections. 0 skips the control plane phase

@@ -44,7 +44,7 @@ impl<M: Model> fmt::Display for Verdict<M> {
         match self {
             Self::Ok => write!(f, "linearizable"),
             Self::Illegal(witness) => write!(f, "{witness}"),
-            Self::Unknown(keys) => write!(f, "unknown: the budget was used up at keys {keys:?}"),
+            Self::Unknown(keys) => write!(f, "unknown: the search budget was exhausted for keys {keys:?}"),
         }
     }
 }

@@ -275,12 +275,21 @@ pub enum HistoryError {
 impl fmt::Display for HistoryError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::ReturnWithoutInvoke { client, time } => write!(f, "client {client} has no call open at {time}"),
-            Self::ReturnBeforeInvoke { client, invoke, returned } => {
-                write!(f, "client {client} called at {invoke} and was answered before, at {returned}")
+            Self::ReturnWithoutInvoke { client, time } => {
+                write!(f, "client {client} received a response at {time} without a pending call")
             }
-            Self::Overlap { client, time } => write!(f, "client {client} called at {time} with a call still open"),
-            Self::TimeWentBack { from, to } => write!(f, "an event at {to} follows one at {from}"),
+            Self::ReturnBeforeInvoke { client, invoke, returned } => {
+                write!(
+                    f,
+                    "client {client} invoked a call at {invoke}, but received the response earlier, at {returned}"
+                )
+            }
+            Self::Overlap { client, time } => {
+                write!(f, "client {client} invoked a call at {time} while another call was pending")
+            }
+            Self::TimeWentBack { from, to } => {
+                write!(f, "time went backwards: an event at {to} follows an event at {from}")
+            }
         }
     }
 }

@@ -73,7 +73,7 @@ impl<P: fmt::Debug> fmt::Display for Violation<'_, P> {
             Self::RealTime { earlier, later } => {
                 writeln!(f, "the order contradicts real time:")?;
                 writeln!(f, "  {earlier}")?;
-                write!(f, "  was over before, but is not ordered before\n  {later}")
+                write!(f, "  finished before the following call began, but is not ordered before it:\n  {later}")
             }
             Self::SamePosition { first, second } => {
                 write!(f, "two writes claim one position:\n  {first}\n  {second}")

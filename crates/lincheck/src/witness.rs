@@ -39,7 +39,11 @@ pub struct Witness<M: Model> {
 impl<M: Model> fmt::Display for Witness<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { key, explained_before, earlier, prefix, state, refused, open } = self;
-        writeln!(f, "not linearizable: key {key:?}, after {} operations in order", explained_before + prefix.len())?;
+        writeln!(
+            f,
+            "not linearizable: key {key:?}, after {} operations were linearized",
+            explained_before + prefix.len()
+        )?;
         let shown = &prefix[prefix.len().saturating_sub(PRINTED_MAX)..];
         let scale = Scale::of(earlier.iter().chain(shown).chain([refused]).chain(open));
         for operation in earlier {

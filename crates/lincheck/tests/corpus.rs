@@ -98,7 +98,7 @@ fn a_witness_names_the_operation_that_cannot_follow() {
 fn a_witness_is_a_picture() {
     let printed = named("an unknown write that is seen, then unseen").to_string();
     let lines: Vec<&str> = printed.lines().collect();
-    assert!(lines[0].contains(r#"key "x", after 1 operations in order"#), "{printed}");
+    assert!(lines[0].contains(r#"key "x", after 1 operations were linearized"#), "{printed}");
     assert!(lines[1].contains("client 0") && lines[1].contains("├╌╌") && lines[1].ends_with("→ ?"), "{printed}");
     assert!(lines[2].contains("earlier  client 1") && lines[2].contains('┤'), "{printed}");
     assert!(lines[3].contains("here the state is") && lines[3].contains(r#"Some("1")"#), "{printed}");

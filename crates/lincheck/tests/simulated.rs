@@ -181,7 +181,7 @@ fn a_search_that_costs_too_much_is_given_up() {
     assert!(checker.check(&crowd(30, 7)).is_ok(), "one order is soon found");
     let verdict = checker.check(&crowd(30, 99));
     assert!(matches!(&verdict, Verdict::Unknown(keys) if keys.len() == 1), "{verdict}");
-    assert_eq!(verdict.to_string(), "unknown: the budget was used up at keys [()]");
+    assert_eq!(verdict.to_string(), "unknown: the search budget was exhausted for keys [()]");
     let few = Checker::new(Register::default()).configurations(1_000);
     assert!(matches!(few.check(&crowd(30, 99)), Verdict::Unknown(_)), "memory is bounded too");
     assert!(checker.check(&crowd(5, 99)).is_illegal(), "fewer writers leave few enough orders");

@@ -145,30 +145,41 @@ pub enum ChangeRefusal {
 impl fmt::Display for ChangeRefusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            ChangeRefusal::NotLeader(None) => write!(f, "not the leader, and none is known; ask again later"),
-            ChangeRefusal::NotLeader(Some(leader)) => write!(f, "not the leader; ask {leader}"),
-            ChangeRefusal::Transferring => write!(f, "leadership is being handed over; ask the next leader"),
+            ChangeRefusal::NotLeader(None) => {
+                write!(f, "this member is not the leader, and no leader is known; retry later")
+            }
+            ChangeRefusal::NotLeader(Some(leader)) => write!(f, "this member is not the leader; retry on {leader}"),
+            ChangeRefusal::Transferring => write!(f, "a leadership transfer is in progress; retry on the new leader"),
             ChangeRefusal::TooEarly => {
-                write!(f, "this leader has committed nothing in its term yet; ask again shortly")
+                write!(f, "the leader has not committed an entry in its term yet; retry shortly")
             }
             ChangeRefusal::Unfinished(index) => {
-                write!(f, "the change at entry {index} is not finished; one change at a time")
+                write!(
+                    f,
+                    "the membership change at index {index} is still in progress; only one change is allowed at a time"
+                )
             }
-            ChangeRefusal::Member(id) => write!(f, "{id} is a member already"),
+            ChangeRefusal::Member(id) => write!(f, "{id} is already a member"),
             ChangeRefusal::NotMember(id) => write!(f, "{id} is not a member"),
             ChangeRefusal::NotLearner(id) => write!(f, "{id} is not a learner"),
             ChangeRefusal::NotVoter(id) => write!(f, "{id} is not a voter"),
             ChangeRefusal::Behind { learner, matched, last } => {
-                write!(f, "learner {learner} holds {matched} of {last} entries; promote it when it has caught up")
+                write!(
+                    f,
+                    "learner {learner} has replicated {matched} of {last} entries; promote it when it has caught up"
+                )
             }
-            ChangeRefusal::Unbound(id) => write!(f, "the disk of learner {id} is not known yet; promote it when it is"),
+            ChangeRefusal::Unbound(id) => write!(
+                f,
+                "the incarnation (disk ID) of learner {id} has not been recorded yet; retry the promotion later"
+            ),
             ChangeRefusal::NoVoter => write!(f, "no voter would be left"),
             ChangeRefusal::BadLease(lease) => write!(
                 f,
-                "a lease needs at least 3 ticks and a drift below 1000 permille, not {} and {}",
+                "a leader lease requires at least 3 ticks and a clock drift below 1000 permille (ticks: {}, drift: {})",
                 lease.ticks, lease.drift_permille
             ),
-            ChangeRefusal::Nothing => write!(f, "this changes nothing"),
+            ChangeRefusal::Nothing => write!(f, "the membership change would have no effect"),
         }
     }
 }
@@ -210,7 +221,7 @@ impl fmt::Display for Exclusion {
         match self {
             Exclusion::Removed { at } => write!(f, "removed by the configuration at {at}"),
             Exclusion::Stranger { at, member } => {
-                write!(f, "not the member: the configuration at {at} knows it with the disk {member}")
+                write!(f, "unknown incarnation: the configuration at {at} records incarnation {member} for this member")
             }
         }
     }

@@ -217,8 +217,8 @@ impl fmt::Display for Decision {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let asked = |pre_vote: bool| if pre_vote { "pre-vote" } else { "vote" };
         match self {
-            Decision::ElectionTimedOut { after } => write!(f, "no leader heard for {after} ticks"),
-            Decision::StaysQuiet(why) => write!(f, "does not stand: {why}"),
+            Decision::ElectionTimedOut { after } => write!(f, "no message from a leader for {after} ticks"),
+            Decision::StaysQuiet(why) => write!(f, "does not campaign: {why}"),
             Decision::TermAdopted { term, from } => write!(f, "term {term} adopted from {from}"),
             Decision::VoteGranted { to, term, pre_vote } => {
                 write!(f, "{} granted to {to} for term {term}", asked(*pre_vote))
@@ -227,32 +227,36 @@ impl fmt::Display for Decision {
                 write!(f, "{} refused to {to}: {why}", asked(*pre_vote))
             }
             Decision::ElectionDecided { term, pre_vote, won } => {
-                let what = if *pre_vote { "could an election be won" } else { "election" };
+                let what = if *pre_vote { "pre-vote" } else { "election" };
                 write!(f, "{what} for term {term}: {}", if *won { "won" } else { "lost" })
             }
-            Decision::AppendRefused { prev, hint } => write!(f, "entries refused: {prev} is not held, {hint} may be"),
-            Decision::Truncated { first, last } => write!(f, "entries {first}..{last} cut off"),
-            Decision::NotCommittedYet { held } => {
-                write!(f, "not committed: a quorum holds {held}, which is of an earlier term")
+            Decision::AppendRefused { prev, hint } => {
+                write!(f, "entries rejected: {prev} is not in the log, but {hint} may match")
             }
-            Decision::Committed { up_to } => write!(f, "committed up to {up_to}: a quorum holds it"),
-            Decision::Probes { peer, behind } => write!(f, "probes the log of {peer} behind {behind}"),
+            Decision::Truncated { first, last } => write!(f, "entries {first}..{last} truncated"),
+            Decision::NotCommittedYet { held } => {
+                write!(f, "not committed: a quorum has {held}, but that entry is from an earlier term")
+            }
+            Decision::Committed { up_to } => write!(f, "committed up to {up_to}: replicated on a quorum"),
+            Decision::Probes { peer, behind } => write!(f, "probes the log of {peer} after index {behind}"),
             Decision::Forgotten { peer, held } => {
-                write!(f, "{peer} has lost entries that it acknowledged: it held everything up to {held}")
+                write!(f, "{peer} has lost entries that it had acknowledged, up to index {held}")
             }
             Decision::SendsSnapshot { peer, next } => write!(f, "{peer} needs {next}, which is compacted"),
             Decision::StepsDown(why) => write!(f, "steps down: {why}"),
-            Decision::Suspects(leader) => write!(f, "suspects that {leader} leads no more"),
-            Decision::HandsOver { to, told: false } => write!(f, "will hand over to {to}"),
-            Decision::HandsOver { to, told: true } => write!(f, "hands over to {to}, whose log is complete"),
-            Decision::HandoverFailed { to } => write!(f, "goes on leading: {to} did not take over"),
+            Decision::Suspects(leader) => write!(f, "suspects that {leader} is no longer the leader"),
+            Decision::HandsOver { to, told: false } => write!(f, "will transfer leadership to {to}"),
+            Decision::HandsOver { to, told: true } => {
+                write!(f, "transfers leadership to {to}, whose log is up to date")
+            }
+            Decision::HandoverFailed { to } => write!(f, "remains the leader: {to} did not take over"),
             Decision::Ignores { from, why } => write!(f, "ignores {from}: {why}"),
             Decision::MembershipChanged { at, joint: false } => write!(f, "configuration {at} is in force"),
             Decision::MembershipChanged { at, joint: true } => write!(f, "joint configuration {at} is in force"),
-            Decision::Excluded(exclusion) => write!(f, "is out: {exclusion}"),
+            Decision::Excluded(exclusion) => write!(f, "is excluded: {exclusion}"),
             Decision::Pulls { from, last } => write!(f, "fetches entries from {from}, whose log ends at {last}"),
             Decision::ReadByLease => write!(f, "read served by lease"),
-            Decision::GoesOnAlone => write!(f, "goes on alone by order"),
+            Decision::GoesOnAlone => write!(f, "continues as the only member (forced recovery)"),
         }
     }
 }
@@ -261,12 +265,12 @@ impl fmt::Display for VoteRefusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             VoteRefusal::LogIsNewer { own, theirs } => write!(f, "log {own} is newer than {theirs}"),
-            VoteRefusal::Voted(candidate) => write!(f, "{candidate} has the vote"),
-            VoteRefusal::LeaderIsHeard(Some(leader)) => write!(f, "{leader} leads and is heard"),
-            VoteRefusal::LeaderIsHeard(None) => write!(f, "leads itself"),
-            VoteRefusal::Promised { ticks_left } => write!(f, "a leader was promised {ticks_left} more ticks"),
+            VoteRefusal::Voted(candidate) => write!(f, "already voted for {candidate}"),
+            VoteRefusal::LeaderIsHeard(Some(leader)) => write!(f, "the leader {leader} is still active"),
+            VoteRefusal::LeaderIsHeard(None) => write!(f, "this replica is the leader"),
+            VoteRefusal::Promised { ticks_left } => write!(f, "a leader's lease lasts for {ticks_left} more ticks"),
             VoteRefusal::TermHasBegun(term) => write!(f, "term {term} has begun"),
-            VoteRefusal::FoundsAnother => write!(f, "waits to be added to a group that has entries"),
+            VoteRefusal::FoundsAnother => write!(f, "waiting to be added to an existing group"),
         }
     }
 }
@@ -274,11 +278,11 @@ impl fmt::Display for VoteRefusal {
 impl fmt::Display for Quiet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Quiet::NoVoter => "has no vote",
-            Quiet::Excluded => "is no member",
-            Quiet::PriorityZero => "leads only if told to",
-            Quiet::Promised => "promised a leader to wait",
-            Quiet::DiskIsSlow => "the disk has not taken the last candidacy yet",
+            Quiet::NoVoter => "is not a voter",
+            Quiet::Excluded => "is not a member",
+            Quiet::PriorityZero => "has priority 0",
+            Quiet::Promised => "a leader's lease has not expired",
+            Quiet::DiskIsSlow => "its previous vote for itself is not persisted yet",
         })
     }
 }
@@ -286,10 +290,10 @@ impl fmt::Display for Quiet {
 impl fmt::Display for StepDown {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            StepDown::NoQuorum => f.write_str("no quorum was heard"),
+            StepDown::NoQuorum => f.write_str("lost contact with the quorum"),
             StepDown::NewerTerm(term) => write!(f, "term {term} has begun"),
-            StepDown::NoVoter => f.write_str("is no voter any more"),
-            StepDown::Paused => f.write_str("lost track of time"),
+            StepDown::NoVoter => f.write_str("is no longer a voter"),
+            StepDown::Paused => f.write_str("the process was paused"),
         }
     }
 }
@@ -298,9 +302,9 @@ impl fmt::Display for Ignored {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Ignored::Malformed => "the message contradicts itself",
-            Ignored::Stranger => "another life of its disk is the member",
-            Ignored::OtherSession => "it answers another session of its membership",
-            Ignored::NoMember => "it is no member",
+            Ignored::Stranger => "the configuration records a different incarnation for the sender",
+            Ignored::OtherSession => "the response belongs to a different membership session",
+            Ignored::NoMember => "the sender is not a member",
         })
     }
 }

@@ -332,16 +332,16 @@ impl fmt::Display for NoLeader {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             NoLeader::Excluded => write!(f, "this replica is not a member of its group"),
-            NoLeader::WaitsToJoin => write!(f, "this replica waits to be added to a group"),
-            NoLeader::Waits => write!(f, "this replica has no vote and waits to hear a leader"),
-            NoLeader::TimerRuns { ticks_left } => write!(f, "the election timeout runs for {ticks_left} more ticks"),
+            NoLeader::WaitsToJoin => write!(f, "this replica is waiting to be added to a group"),
+            NoLeader::Waits => write!(f, "this replica is not a voter and is waiting to hear from a leader"),
+            NoLeader::TimerRuns { ticks_left } => write!(f, "the election timeout expires in {ticks_left} ticks"),
             NoLeader::Asks { granted, refused, voters } => {
-                write!(f, "asks whether it could be elected: {granted} yes and {refused} no of {voters}")
+                write!(f, "pre-vote in progress: {granted} granted and {refused} rejected of {voters} voters")
             }
             NoLeader::Stands { granted, refused, voters } => {
-                write!(f, "stands for election: {granted} votes and {refused} refusals of {voters}")
+                write!(f, "election in progress: {granted} granted and {refused} rejected of {voters} voters")
             }
-            NoLeader::WaitsForDisk => write!(f, "stands for election once its disk has taken its own vote"),
+            NoLeader::WaitsForDisk => write!(f, "this candidate is waiting for its own vote to be persisted"),
         }
     }
 }
@@ -351,9 +351,13 @@ impl Error for NoLeader {}
 impl fmt::Display for NotCommitted {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            NotCommitted::NoQuorumHeard { heard, voters } => write!(f, "only {heard} of {voters} voters are heard"),
-            NotCommitted::EarlierTerm => write!(f, "a quorum holds entries of earlier terms only"),
-            NotCommitted::InFlight { held } => write!(f, "on its way: a quorum holds everything up to {held}"),
+            NotCommitted::NoQuorumHeard { heard, voters } => {
+                write!(f, "only {heard} of {voters} voters are responding")
+            }
+            NotCommitted::EarlierTerm => write!(f, "a quorum has only entries from earlier terms"),
+            NotCommitted::InFlight { held } => {
+                write!(f, "replication in progress: a quorum has all entries up to {held}")
+            }
         }
     }
 }

@@ -76,7 +76,7 @@ pub(crate) fn standby_notices(server: &Server) -> Vec<Notice> {
     for (subject, summary, is_own) in all.filter(|(_, summary, _)| !matches!(summary.phase, Phase::Promoted { .. })) {
         let text = match summary.role {
             Role::Standby => format!("{subject} is a read-only standby: {summary}"),
-            Role::SourceOfEtcd => format!("{subject} keeps an etcd up to date: {summary}"),
+            Role::SourceOfEtcd => format!("{subject} is replicating to an etcd standby: {summary}"),
         };
         notes.push(Notice::Replication { is_read_only: is_own && summary.role == Role::Standby, text });
     }

@@ -74,8 +74,8 @@ impl RecoveryError {
     pub fn advice(&self) -> Option<&'static str> {
         match self {
             RecoveryError::Refused { .. } => Some(
-                "If access control is enabled, use a certificate with the `steer` permission. If the store runs an \
-                 earlier release, upgrade it.",
+                "If access control is enabled, use a certificate that has the administrator permission (`kontiki \
+                 ranges access grant --admin`). If the store runs an earlier release, upgrade it.",
             ),
             RecoveryError::RespondsDuringRecovery(_) => {
                 Some("Stop that store, keep a copy of its data directory, and run the same command again.")

@@ -124,7 +124,7 @@ pub fn check<'c>(all: impl Iterator<Item = &'c Certificates>, now: f64, process:
                 found.add(Finding::new(
                     "cannot-check",
                     format!("cannot check the certificate {place}: {why}"),
-                    "run the doctor again, as a user who can read the certificate. To accept an incomplete examination, \
+                    "run `kontiki doctor` again as a user who can read the certificate. To accept incomplete results, \
                      add --ignore cannot-check",
                 ));
             }

@@ -21,7 +21,10 @@ pub fn check<'a>(urls: impl Iterator<Item = &'a String>, found: &mut Found) {
     let others = if plain.len() > 1 { format!(" and {} more", plain.len() - 1) } else { String::new() };
     found.add(Finding::new(
         "no-tls",
-        format!("{first}{others} can be reached from other machines without TLS, so the network can read and change the data"),
+        format!(
+            "{first}{others} can be reached from other machines without TLS, so anyone on the network can read and \
+             modify the traffic"
+        ),
         "enable mutual TLS for clients and peers. If something else protects the traffic, add --ignore no-tls",
     ));
 }

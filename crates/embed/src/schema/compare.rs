@@ -61,8 +61,8 @@ fn first_replaced(own: &[Part], other: &[Part], enum_name: &str) -> Option<Strin
     let (own, other) = own.iter().zip(other).find(is_replaced)?;
     let (name, former) = (own.names.first()?, other.names.first()?);
     Some(format!(
-        "`{enum_name}::{name}` has the position of `{former}`; if the variant was only renamed, give it its other name \
-         with `#[serde(alias = \"...\")]`"
+        "`{enum_name}::{name}` is at the same position as `{former}`; if the variant was only renamed, declare the \
+         other name with `#[serde(alias = \"...\")]`"
     ))
 }
 

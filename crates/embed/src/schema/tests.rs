@@ -50,7 +50,7 @@ fn a_variant_that_replaces_another_with_the_same_fields_is_named() {
     enum Replaced {
         Withdraw(i64),
     }
-    assert!(conflict::<Replaced, Order>().starts_with("`Replaced::Withdraw` has the position of `Deposit`"));
+    assert!(conflict::<Replaced, Order>().starts_with("`Replaced::Withdraw` is at the same position as `Deposit`"));
 }
 
 #[test]

@@ -209,7 +209,11 @@ impl Gate {
         {
             let is_new = peer.answer.as_ref().is_none_or(|(_, known)| known.supported != announcement.supported);
             if is_new && let Some(change) = self.order.conflict(&self.own.supported, &announcement.supported) {
-                tracing::error!(peer = from.0, change, "a peer runs an incompatible application, and is sent no data");
+                tracing::error!(
+                    peer = from.0,
+                    change,
+                    "a peer runs an incompatible version of the application; not sending it any data"
+                );
             }
             peer.has_news |= is_new;
             peer.is_silent = false;

@@ -145,8 +145,11 @@ impl LevelTooLow {
     /// The message for a refused `action`, such as `delete a keyspace`. [`LevelStatus::steps_to`] explains the other arguments.
     pub fn explain(&self, action: &str, name: &dyn Fn(NodeId) -> String, hold: &str) -> String {
         let steps = self.status.steps_to(self.needed, name, hold);
-        let advice =
-            if steps.is_empty() { "the level is about to rise; try again".to_owned() } else { steps.join("; ") };
+        let advice = if steps.is_empty() {
+            "the feature level is about to be raised; try again".to_owned()
+        } else {
+            steps.join("; ")
+        };
         format!(
             "cannot {action}, because that needs feature level {} and the cluster is at level {}: {advice}",
             self.needed, self.status.committed.number

@@ -32,7 +32,10 @@ impl IdentitySettings {
             return Err(value_error(FLAG, "the list contains an empty name: remove the extra comma"));
         }
         if let Some(name) = administrators.iter().find(|name| is_tenant_certificate(name)) {
-            return Err(value_error(FLAG, format!("{name:?} names a tenant, so it cannot be an administrator")));
+            return Err(value_error(
+                FLAG,
+                format!("{name:?} is the common name of a tenant certificate, so it cannot be an administrator"),
+            ));
         }
         let enables_auth = settings.switch("enable-auth");
         if enables_auth && administrators.is_empty() {

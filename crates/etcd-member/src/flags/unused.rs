@@ -24,7 +24,8 @@ const MAX_SNAPSHOTS: &str = "Kontiki writes checkpoints and truncates the log au
                              in etcd, --max-snapshots is deprecated in 3.6 and will be decommissioned in 3.8.";
 const V2_DEPRECATION: &str = "the etcd v2 API has been removed; in etcd, --v2-deprecation is deprecated and scheduled \
                               for removal in v3.8. The default value is enforced, ignoring user input.";
-const DEFRAGMENTATION: &str = "Skipping defragmentation: free space is reused automatically";
+const DEFRAGMENTATION: &str = "free space is reused automatically, so no defragmentation is needed at startup (etcd \
+                               logs this as \"Skipping defragmentation\")";
 const NO_DISCOVERY: &str = "URL-based discovery was part of the etcd v2 API, which has been removed; use \
                             --discovery-endpoints and --discovery-token";
 const COMPACTED: &str = "compacted revisions are removed incrementally in the background";

@@ -211,7 +211,7 @@ impl<'p, R: Remote> Changes<'p, R> {
             return Ok(());
         }
         self.pair.source.change_member();
-        let problem = format!("its watch has delivered nothing after revision {}", self.received);
+        let problem = format!("the watch has delivered no events since revision {}", self.received);
         Err(StandbyError::at_source(CallError::Unavailable(problem)))
     }
 }

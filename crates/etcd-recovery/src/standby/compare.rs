@@ -73,8 +73,10 @@ fn first_difference(source: &[KeyValue], standby: &[KeyValue]) -> Option<String>
         (None, Some(other)) => extra(other),
         (Some(one), Some(other)) if one.key < other.key => missing(one),
         (Some(one), Some(other)) if one.key > other.key => extra(other),
-        (Some(one), Some(other)) if one.value != other.value => format!("key {} has another value", shown(&one.key)),
-        (Some(one), Some(_)) => format!("key {} has another revision, version or lease", shown(&one.key)),
+        (Some(one), Some(other)) if one.value != other.value => {
+            format!("key {} has a different value", shown(&one.key))
+        }
+        (Some(one), Some(_)) => format!("key {} has a different revision, version or lease", shown(&one.key)),
     })
 }
 

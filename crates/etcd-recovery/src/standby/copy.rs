@@ -89,7 +89,7 @@ pub(super) async fn copy<R: Remote>(
         }
     }
     if last < head {
-        let problem = format!("its snapshot ends at revision {last}, although it has reached revision {head}");
+        let problem = format!("the snapshot ends at revision {last}, although the source has reached revision {head}");
         return Err(StandbyError::at_source(CallError::Unavailable(problem)));
     }
     writer.add(current).await?;

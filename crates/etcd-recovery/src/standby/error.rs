@@ -285,7 +285,10 @@ impl From<Refusal> for StandbyError {
         match &refusal {
             Refusal::Diverged { revision, key } => StandbyError::Diverged {
                 revision: *revision,
-                difference: format!("the source changed a different version of key {}", shown(key)),
+                difference: format!(
+                    "the source changed key {} based on a version that the standby does not have",
+                    shown(key)
+                ),
             },
             Refusal::NotEmpty => StandbyError::NotEmpty,
             Refusal::Superseded | Refusal::Malformed | Refusal::Denied | Refusal::Corrupt => {

@@ -85,7 +85,8 @@ pub(super) async fn lost_deletions<R: Remote>(
 fn sign_of_restore(unmatched_keys: usize, has_jumped: bool, changed_keys: usize) -> Option<String> {
     if unmatched_keys > 0 {
         Some(format!(
-            "the source has {unmatched_keys} keys from before that revision in versions that the standby never had"
+            "the source has {unmatched_keys} keys that were last modified before that revision, but whose versions the \
+             standby never received"
         ))
     } else if has_jumped && changed_keys > 0 {
         Some(format!(

@@ -48,8 +48,8 @@ pub(super) async fn advance<R: Remote>(pair: &Pair<R>, epoch: u64) -> Result<Con
         (Some(_), None) if planted(bug::REBUILT_SOURCE_FOLLOWED) => Ok(Continuity::Unknown),
         (Some(_), None) => Err(StandbyError::Diverged {
             revision: pair.state().await?.revision,
-            difference: "the source has another history than the one that the standby has followed, so it has been \
-                         rebuilt, or restored from an older backup"
+            difference: "the source has diverged from the timeline that the standby was following, so the source has \
+                         been rebuilt or restored from an older backup"
                 .to_owned(),
         }),
     }

@@ -89,8 +89,8 @@ pub(super) async fn warn_of_claims<R: Remote>(pair: &Pair<R>, record: &Record) -
     let roles = claims(pair, record).await?.foreign;
     if !roles.is_empty() {
         pair.warn(format!(
-            "the roles {roles:?} show that prefixes have been fenced, and their customers stay locked out of this \
-             standby. Finish or abort the cutovers of those prefixes first"
+            "the roles {roles:?} show that prefixes have been fenced, and the users of those prefixes will remain \
+             locked out on this standby. Finish or abort the cutovers of those prefixes first"
         ));
     }
     Ok(())

@@ -80,7 +80,9 @@ fn describe(candidates: &[Candidate]) -> String {
         let whose = match origin {
             Origin::Current => "the current tenant".to_owned(),
             Origin::Predecessor => "the current tenant before it was restored".to_owned(),
-            Origin::Substitute => "a restored tenant that was undone, or lost in a forced recovery".to_owned(),
+            Origin::Substitute => {
+                "a restored tenant whose restore was undone, or was lost in a forced recovery".to_owned()
+            }
             Origin::Diverged => "this tenant in a COPY of the cluster, or before a forced recovery".to_owned(),
             Origin::Unrelated => "ANOTHER tenant with this name, either deleted or in a different cluster".to_owned(),
             Origin::Lineage(lineage) => format!("the tenant whose IDs begin with {lineage:x}"),

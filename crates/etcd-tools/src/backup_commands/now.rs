@@ -126,7 +126,7 @@ fn back_up_all(
     let mut saved_settings = None;
     if let Some(mut backup) = settings {
         let RepositoryName { cluster, branch } = default.repository.name;
-        let no_lineage = || Failure::error("the cluster has not agreed on its lineage yet: repeat the command");
+        let no_lineage = || Failure::error("the cluster has not agreed on its lineage ID yet: run the command again");
         let branch = branch.ok_or_else(no_lineage)?;
         let has_timelines = default.has_timelines;
         let history = RemoteStore { tenant: Some(Host::SETTINGS_ID), has_timelines, ..store };
@@ -195,8 +195,8 @@ fn expire(
     let sets = keep.map(read_sets).transpose().map_err(not_deleted)?.unwrap_or_default();
     if let Some(file) = &sets.unreadable {
         return Err(Failure::error(format!(
-            "the backup succeeded, but --keep deleted no older backups, because {file} cannot be read and may need them. \
-             Delete that file, or add its key"
+            "the backup succeeded, but --keep deleted no older backups, because {file} cannot be read and may depend \
+             on them. Delete that file, or provide its encryption key"
         )));
     }
     made.iter().try_for_each(|saved| saved.expire(keep, &sets))

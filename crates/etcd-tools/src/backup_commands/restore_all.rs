@@ -234,7 +234,8 @@ fn manual_cluster(
     let cluster = manual.remove(&base.to_string());
     if cluster.is_none() && default.omits_tenants().map_err(Failure::caused_by)? {
         return Err(Failure::arguments(format!(
-            "backup {} is not from a `kontiki backup now --all` whose files are complete: use --time instead of --backup",
+            "backup {} was not taken by `kontiki backup now --all`, or some files from that run are missing: use \
+             --time instead of --backup",
             base.number
         )));
     }

@@ -156,7 +156,7 @@ fn check_tenants_are_listed(location: &Location, defaults: &[Lineage], tenants: 
     if problems.is_empty() && SettingsDirectory::all(&destination).map_err(Failure::caused_by)?.is_empty() {
         for Lineage { repository, .. } in tenants {
             if repository.heads().last_writer().map_err(Failure::caused_by)?.is_some() {
-                problems.push(format!("the settings of the tenant in {} have no backup", repository.show()));
+                problems.push(format!("there is no settings backup for the tenant in {}", repository.show()));
             }
         }
     }
@@ -186,7 +186,7 @@ fn unlisted_tenants(destination: &Arc<dyn Destination>, found: &Lineage) -> Resu
         has_settings |= named.is_empty() || named.contains(&branch.number);
     }
     if !has_settings {
-        return Ok(vec![format!("cluster {} has tenants, but their settings have no backup", repository.name)]);
+        return Ok(vec![format!("cluster {} has tenants, but no backup of their settings", repository.name)]);
     }
     let [cluster] = &clusters[..] else { return Ok(Vec::new()) };
     let omissions =

@@ -100,15 +100,15 @@ fn check_rollback(report: Option<&LevelReport>, release: &str, target: Release) 
     };
     if report.required_level > target.level() {
         return Err(Failure::error(format!(
-            "cannot roll back to Kontiki {release}, because the cluster is at feature level {} and needs {}. To return \
-             to {release}, restore a backup into a new cluster",
+            "cannot roll back to Kontiki {release}, because the cluster is at feature level {}, which requires {}. To \
+             return to {release}, restore a backup into a new cluster",
             report.required_level, report.runs_on
         )));
     }
     if target < OLDEST_CHECKED {
         return Err(Failure::error(format!(
             "cannot check a rollback to Kontiki {release}, because releases before 0.1.3 cannot read the data of some \
-             features that need no feature level: see the limitations in docs/etcd/upgrade.md"
+             features that are not gated by a feature level: see the limitations in docs/etcd/upgrade.md"
         )));
     }
     let mut advice =

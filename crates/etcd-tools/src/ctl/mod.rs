@@ -173,7 +173,8 @@ impl Family {
             }
             Family::Auth(_) => Some((
                 "auth",
-                "Each tenant has its own users and its own setting. For another tenant, add --tenant NAME",
+                "Each tenant has its own users and its own authentication setting. For another tenant, add --tenant \
+                 NAME",
             )),
             Family::Compaction(_) => Some(("compaction", USE_FLAG)),
             Family::Defrag(_) => Some(("defrag", USE_FLAG)),

@@ -82,7 +82,7 @@ impl Link {
         }
         self.change_member();
         Err(CallError::Rejected(format!(
-            "an endpoint leads to cluster {id:x} instead of {first:x}: list the members of a single cluster, not a \
+            "an endpoint belongs to cluster {id:x} instead of {first:x}: list the members of a single cluster, not a \
              proxy that is switched during a cutover. A restore can also give a cluster or a tenant a new ID"
         )))
     }

@@ -209,7 +209,9 @@ impl Remote for GrpcRemote {
             response => response?,
         };
         self.is_kontiki.set(Some(true));
-        let undecodable = || CallError::Rejected("cannot decode the response: use the members' version".to_owned());
+        let undecodable = || {
+            CallError::Rejected("cannot decode the response: use the same version of kontiki as the members".to_owned())
+        };
         let response = Response::decode(&response).ok_or_else(undecodable)?;
         if let Response::Status(status) = &response {
             self.link.check_cluster(status.cluster_id)?;

@@ -74,7 +74,7 @@ async fn promote_kontiki(args: &PromoteArgs, standby: &GrpcRemote) -> Result<Opt
 /// The same for an etcd.
 async fn promote_etcd(args: &PromoteArgs, etcd: &GrpcRemote) -> Result<Option<i64>, Failure> {
     if args.independent_copy {
-        return Err(Failure::arguments("to keep an etcd as an independent copy, run `kontiki standby detach`"));
+        return Err(Failure::arguments("to keep an etcd standby as an independent copy, run `kontiki standby detach`"));
     }
     let forced = ForcedEtcd::prepare(etcd).await.map_err(failure)?;
     if !forced.is_promoted {
@@ -141,5 +141,5 @@ fn losses(forced: &Forced) -> String {
     if report.comparison.as_ref().is_some_and(|comparison| comparison.difference.is_some()) {
         text += "The last comparison found that the standby differs from its source.\n";
     }
-    text + "Changes of leases, users and roles from a few seconds before that may be lost too.\n"
+    text + "Changes to leases, users and roles made a few seconds earlier may also be lost.\n"
 }

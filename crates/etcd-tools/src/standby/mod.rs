@@ -138,8 +138,8 @@ async fn detach(sides: &Sides) -> Result<(), Failure> {
         _ if found.record.is_contested() => (Action::Settle, SOURCE_DETACHED),
         _ if found.record.role != Role::SourceOfEtcd || found.record.is_promoted() => {
             return Err(Failure::error(
-                "only an etcd that is a standby, or the unfenced source of a forced promotion, can be detached. To end \
-                 a Kontiki standby, promote it or delete it",
+                "only an etcd standby, or the unfenced source of a forced promotion, can be detached. To stop \
+                 replicating to a Kontiki standby, promote it or delete it",
             ));
         }
         Phase::Following => {

@@ -40,7 +40,8 @@ impl Stores {
         };
         let is_etcd = error == CallError::Unsupported;
         let Some(source) = &self.source else {
-            let advice = is_etcd.then(|| "If the standby is an etcd, name its source with --from".to_owned());
+            let advice =
+                is_etcd.then(|| "If the standby is an etcd cluster, specify its source with --from".to_owned());
             return Err(failure(StandbyError::Call(Side::Standby, error)).advising(advice));
         };
         let error = match status_of(source).await {
@@ -62,7 +63,8 @@ fn not_standby(status: &Status) -> Failure {
     let advice = match status.record {
         Some(_) => "The last replication ran in the opposite direction: swap --from and --to to see its state",
         None => {
-            "The Kontiki store has no record of a replication. `kontiki ctl status` shows whether it has been replaced"
+            "The Kontiki store has no record of any replication. `kontiki ctl status` shows whether it has been \
+             replaced"
         }
     };
     failure(StandbyError::NotStandby).advising(Some(advice.to_owned()))

@@ -67,8 +67,8 @@ pub fn report(
     let target = until.map_or("--latest".to_owned(), |moment| format!("--time {}", time::show(moment)));
     for (name, backup) in found.unlisted.iter().filter(|(name, _)| is_missing(name)) {
         let problem = format!(
-            "the settings do not list the tenant as served, but it was backed up after the settings were saved. The \
-             settings are stale, so other tenants may be restored although they had been deleted. To restore this \
+            "the settings backup does not list the tenant as active, but the tenant was backed up later. The settings \
+             backup is therefore stale, and other tenants that had been deleted may be restored. To restore this \
              tenant, run `kontiki tenant restore {name} --from {from} --backup {backup} {target}`"
         );
         eprintln!("Cannot restore tenant {name}: {problem}");

@@ -88,7 +88,9 @@ impl Admin {
         };
         let bytes = answer["timelines"].as_str().and_then(|text| STANDARD.decode(text).ok());
         let history = bytes.and_then(|bytes| History::decode(&bytes));
-        history.ok_or_else(|| Failure::error(format!("{} has sent an invalid history of tenant {name}", self.endpoint)))
+        history.ok_or_else(|| {
+            Failure::error(format!("{} sent an invalid timeline history for tenant {name}", self.endpoint))
+        })
     }
 
     /// Logs in, if the command has credentials.

@@ -64,7 +64,7 @@ async fn released_encrypted_backups_restore_a_point_in_time_and_a_tenant() {
     for fixture in Fixture::all("etcd") {
         fixture.run(&format!("backup verify --all {FROM_BACKUPS}"));
         let warnings = fixture.warnings(&format!("backup restore {FROM_BACKUPS} --data-dir=unrecorded"));
-        assert!(warnings.contains("nothing shows that these files are from one copy"), "{warnings}");
+        assert!(warnings.contains("cannot confirm that these files all come from the same copy"), "{warnings}");
         let revision = fixture.recorded("earlier revision");
         let earlier = restored(&fixture, &format!("backup restore {FROM_BACKUPS} --revision={revision}")).await;
         fixture.assert_matches("earlier", &earlier.client_url(0));

@@ -64,7 +64,7 @@ fn released_backup_files_are_restored() {
 fn released_encrypted_backups_restore_a_point_in_time() {
     for fixture in Fixture::all("sharded") {
         let warnings = fixture.warnings(&format!("ranges backups verify --all {FROM_BACKUPS}"));
-        assert!(warnings.contains("nothing shows that these files are from one copy"), "{warnings}");
+        assert!(warnings.contains("cannot confirm that these files all come from the same copy"), "{warnings}");
         let timestamp = fixture.recorded("earlier timestamp").as_str().unwrap();
         let earlier = restored(&fixture, &format!("ranges backups restore {FROM_BACKUPS} --time={timestamp}"));
         fixture.assert_matches("earlier", &earlier.address);

@@ -99,7 +99,7 @@ async fn a_target_with_data_and_a_source_with_another_history_are_refused() {
     first.start_member(0).await;
     source.ctl("put /a 1");
     source.ctl("put /a other");
-    assert_contains(&fails(&replication.command("standby follow")), "key \"/a\" has another value");
+    assert_contains(&fails(&replication.command("standby follow")), "key \"/a\" has a different value");
     assert_contains(&fails(&replication.command("standby promote")), "differs from its source");
     assert_contains(&attempt(&replication.command("standby status")).unwrap_err(), "DIFFERENT at revision 3");
     assert_eq!(standby.ctl("get /a"), "/a\n2\n");
@@ -107,7 +107,7 @@ async fn a_target_with_data_and_a_source_with_another_history_are_refused() {
     for line in ["put /a newer", "put /a newest", "compact 5"] {
         source.ctl(line);
     }
-    assert_contains(&fails(&replication.command("standby follow")), "has another value");
+    assert_contains(&fails(&replication.command("standby follow")), "has a different value");
     assert_eq!(standby.ctl("get /a"), "/a\n2\n");
     assert_contains(
         &http_get(second.client_port(0), "/metrics").await.unwrap(),

@@ -69,7 +69,7 @@ async fn strict_mode_rejects_every_certificate_that_is_neither_listed_nor_bound(
 
     secured.site.refuses(&format!("tenant set shop --bind {UID}"), "already bound to tenant \"bank\"");
     secured.site.refuses("tenant set shop --bind admin", "belongs to an administrator");
-    secured.site.refuses("tenant set shop --bind kontiki-tenant:bank", "already names a tenant");
+    secured.site.refuses("tenant set shop --bind kontiki-tenant:bank", "already identifies a tenant");
     secured.site.refuses("tenant set shop --bind=", "invalid common name");
     secured.site.refuses("tenant set bank --unbind misspelled", "is not bound");
 }
@@ -343,7 +343,7 @@ fn strict_mode_refuses_flags_that_would_undermine_it() {
     for (flag, reason) in [
         ("--client-cert-auth=false", "requires --client-cert-auth"),
         ("--listen-client-http-urls=http://127.0.0.1:1", "uses plaintext"),
-        ("--admin-cert-cn=kontiki-tenant:shop", "names a tenant"),
+        ("--admin-cert-cn=kontiki-tenant:shop", "common name of a tenant certificate"),
         ("--require-tenant", "is trusted for both clients and peers"),
     ] {
         let error = refused(cluster.directory(), &check(flag));

@@ -461,7 +461,7 @@ async fn a_manual_backup_is_restored_as_a_whole_after_later_ones() {
     site.told("tenant create shop");
     site.told(&format!("backup now --to {to}"));
     let (status, problems, _) = run(destination, &["backup", "verify", "--all", "--from", "."]);
-    assert!(!status.success() && problems.contains("their settings have no backup"), "{problems}");
+    assert!(!status.success() && problems.contains("no backup of their settings"), "{problems}");
     for value in ["second", "third", "fourth"] {
         put_both(&site, value);
         site.told(&format!("backup now --all --keep 2 --to {to}"));
@@ -471,7 +471,7 @@ async fn a_manual_backup_is_restored_as_a_whole_after_later_ones() {
 
     let new = Site::prepare(1, &[]);
     assert!(restore(&new, 0, destination, &[]).unwrap_err().contains("was not taken together"));
-    assert!(restore(&new, 0, destination, &["--backup=5"]).unwrap_err().contains("is not from"));
+    assert!(restore(&new, 0, destination, &["--backup=5"]).unwrap_err().contains("was not taken by"));
     assert_eq!(restored(destination, &["--backup=3"]).await, ["third", "third"]);
     assert_eq!(settings_files(destination).len(), 2);
 }

@@ -80,7 +80,7 @@ impl<'a> Walk<'a> {
             };
             let nonsense = |reason| self.damaged(offset, Damage::Nonsense { sequence, reason });
             if offset.max(walked.ledger.len() as u64) > u64::from(u32::MAX) {
-                return Err(nonsense("only a segment's first batch reaches beyond 4 GiB".to_owned()));
+                return Err(nonsense("only the first batch of a segment may extend beyond 4 GiB".to_owned()));
             }
             let records = directory(&header, head).map_err(nonsense)?;
             let bytes = self.bytes.get(offset as usize..).unwrap_or_default();

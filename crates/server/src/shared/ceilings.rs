@@ -76,8 +76,8 @@ impl Server {
         let bytes_max = self.settings.budgets.bytes;
         if bytes > bytes_max as u64 {
             return Err(Status::resource_exhausted(format!(
-                "kontiki: a revision of the source is larger than this tenant's memory budget of {} MiB; raise \
-                 --tenant-request-memory",
+                "kontiki: a revision replicated from the source is larger than this tenant's memory budget of {} MiB; \
+                 raise --tenant-request-memory",
                 bytes_max >> 20
             )));
         }

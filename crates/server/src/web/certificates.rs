@@ -23,7 +23,7 @@ pub(super) fn checked(server: &Server, change: Change) -> Result<Change, Status>
             )));
         }
         let problem = if in_certificate(name).is_some() {
-            "already names a tenant. To give that tenant access, use --admit"
+            "already identifies a tenant. To give that tenant access, use --admit"
         } else if server.settings.administrators.contains(name) {
             "belongs to an administrator. Issue a certificate with another name for the tenant"
         } else if server.settings.peer_names.contains(name) {

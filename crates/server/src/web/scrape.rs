@@ -90,7 +90,7 @@ fn render(server: &Server, state: Option<State>, listed: Listed, packs: bool) ->
     text.push_str(&shared.finish());
     if listed == Listed::Nobody {
         text.push_str(
-            "# With --require-channel-binding, the series of single tenants are only at --listen-metrics-urls.\n",
+            "# With --require-channel-binding, per-tenant series are available only at --listen-metrics-urls.\n",
         );
     }
     if packs { gzip::pack(text.as_bytes(), Vec::new()).into() } else { text.into() }

@@ -164,7 +164,9 @@ fn add_application(
 ) -> Result<String, SetupError> {
     let store = directory.cluster.store;
     if [store.administrator(), MEMBER_COMMON_NAME].contains(&name) {
-        return Err(SetupError::Arguments(format!("a certificate named {name} has full access: choose another name")));
+        return Err(SetupError::Arguments(format!(
+            "a certificate named {name} would have full access: choose another name"
+        )));
     }
     let created = add_client(directory, secrets, name, name, lifetime)?;
     let grant = match store {

@@ -70,7 +70,7 @@ pub fn run(directory: &Directory, args: &RenewArgs) -> Result<String, SetupError
         .map(|member| instructions::copy(&directory.cluster, member, &directory.member_path(member), "*.crt"))
         .collect();
     if !copies.is_empty() {
-        text += &format!("\nCopy them to the members, which need no restart:\n\n{copies}");
+        text += &format!("\nCopy them to the members (no restart is needed):\n\n{copies}");
     }
     if !clients.is_empty() {
         text += &format!("\nGive each client its new client.crt{}.\n", if args.ca { " and ca.crt" } else { "" });

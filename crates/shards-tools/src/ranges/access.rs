@@ -46,7 +46,7 @@ pub async fn list(cluster: &Cluster) -> Result<Answer, Failure> {
             .collect();
         let [monitors, steers] = [Right::Monitor, Right::Steer].map(|right| rights.allow(right));
         let cluster = if steers {
-            "steer"
+            "admin"
         } else if monitors {
             "monitor"
         } else {

@@ -1,4 +1,4 @@
-//! `kontiki ranges`: the commands with which operators watch and steer a sharded store.
+//! `kontiki ranges`: the commands with which operators inspect and administer a sharded store.
 //!
 //! - [`status`] shows the cluster, and [`administration`] changes its ranges and stores;
 //! - [`data`] reads and writes keys, and [`locks`] shows and ends transactions;

@@ -4,7 +4,7 @@ use kontiki_cli::units::shown;
 use kontiki_shards::{RESPONSE_BYTES_MAX, Settings};
 use kontiki_world::platform::MemoryLimit;
 
-/// What a busy store needs besides its cache and its unflushed writes (docs/sharded/hardware.md).
+/// What a busy store needs besides its cache and its unflushed writes (docs/hardware.md).
 const BASE_BYTES: u64 = 160 << 20;
 /// Unflushed writes can take this multiple of `--memory-bytes` while the disk is behind.
 const WRITE_FACTOR: u64 = 4;

@@ -291,7 +291,7 @@ fn open(directory: &Directory, identity: &mut Identity, setup: Setup, how: Openi
         && bootstraps
         && let Err(error) = directory.undo_bootstrap()
     {
-        tracing::warn!(%error, "could not remove the files that this failed start has created");
+        tracing::warn!(%error, "could not remove the files created by this failed startup");
     }
     let opened = opened.map_err(|error| NodeError::Storage(error.reason))?;
     if !identity.has_tables {

@@ -40,9 +40,9 @@ pub async fn record(core: &Core, quorum_since: Duration, time_of_day_ms: u64) ->
         let setting = Update::PutSetting(Policy::left_behind_key(store), incarnation.to_string().into());
         core.update_at_once(setting, core.deadline()).await?;
         core.incarnations.lock().leave_behind(store, incarnation);
-        tracing::warn!(%store, "another store was down when this store started with --accept-older-data, \
-            so it is shut out of the cluster: replace that store, or start it with the same flag if a range \
-            needs its replica");
+        tracing::warn!(%store, "another store was down when this store started with --accept-older-data, so that store \
+                                is now excluded from the cluster: replace it, or start it with the same flag if a \
+                                range needs its replica");
     }
     Ok(())
 }

@@ -55,7 +55,7 @@ fn explain(error: &TxnError) -> String {
     if let TxnError::Key(refusal) = error
         && let KeyError::Locked(blocking) = &**refusal
     {
-        return format!("a lock of transaction {} holds back the safe point", blocking.start);
+        return format!("a lock held by transaction {} is holding back the safe point", blocking.start);
     }
     format!("cannot advance the safe point: {error}")
 }

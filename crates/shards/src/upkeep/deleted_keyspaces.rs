@@ -68,9 +68,10 @@ async fn collect(core: &Core, client: &Client, id: u32, expired: Timestamp) -> R
     let waited_ms = state.now.physical().saturating_sub(expired.physical());
     if let Some(hold) = state.blocker(expired).filter(|_| waited_ms > HELD_MS_MAX) {
         let service = hold.service.escape_ascii();
-        return Err(
-            Error::Unavailable(format!("the service safe point of \"{service}\" still holds keyspace {id}")).into()
-        );
+        return Err(Error::Unavailable(format!(
+            "the service safe point of \"{service}\" is blocking the removal of keyspace {id}"
+        ))
+        .into());
     }
     if waited_ms < delay_ms || state.blocker(expired).is_some() {
         return Ok(());

@@ -95,8 +95,10 @@ impl Lags {
             match blocking_lock(core, &replica, lag.resolved) {
                 Err(error) => format!("cannot read the locks of range {range}: {error}"),
                 Ok(_) if !lag.is_confirmed => format!("the leader of range {range} cannot reach a quorum"),
-                Ok(Some(blocking)) => format!("a lock of transaction {} holds back range {range}", blocking.start),
-                Ok(None) => format!("an unfinished commit holds back range {range}"),
+                Ok(Some(blocking)) => {
+                    format!("a lock held by transaction {} is holding back range {range}", blocking.start)
+                }
+                Ok(None) => format!("an unfinished commit is holding back range {range}"),
             }
         };
         Some(Obstacle { cause, age, tolerated: core.settings.duty_grace() })

@@ -15,7 +15,7 @@ use crate::machine::{StoreMachine, failure, kv_failure};
 /// How long a step may pause in all. The next checkpoint waits for it.
 pub const RESTS_MAX: Duration = Duration::from_millis(500);
 
-const NO_ROOM: &str = "the disk has no room for a second copy; free up space, and defragment again";
+const NO_ROOM: &str = "the disk has no room for a second copy of the database; free up space, and defragment again";
 
 /// Counts how often the state was replaced. If that happens while the file is being rewritten, the rewritten file must
 /// not be used.

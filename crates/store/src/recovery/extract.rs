@@ -51,7 +51,8 @@ pub fn extract_tenant(data_dir: &Path, tenant: &str, scratch: &Path) -> Result<S
     let state = output.state_dir(scratch)?;
     let checkpoint = sources.copy_checkpoint(group, &output, &state, &mut report)?;
     let incomplete = || {
-        let advice = "this member has no complete copy of it; use another member, or `kontiki recover`".to_owned();
+        let advice =
+            "this member has no complete copy of the tenant; use another member, or run `kontiki recover`".to_owned();
         unusable([&report.problems[..], &[advice]].concat().join("; "))
     };
     let (_, base) = checkpoint.taken.filter(|_| sources.unreadable.is_empty()).ok_or_else(incomplete)?;

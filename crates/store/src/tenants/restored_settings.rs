@@ -85,7 +85,7 @@ impl Host {
         settings: &RestoredSettings,
     ) -> Result<(), TenantError> {
         if !LINEAGES.contains(&settings.lineage) {
-            return Err(TenantError::Invalid(format!("{} is not the lineage of a tenant", settings.lineage)));
+            return Err(TenantError::Invalid(format!("{} is not a valid tenant lineage ID", settings.lineage)));
         }
         let bound = settings.identities.bound_to(&record.name, settings.lineage);
         let names = (!bound.is_empty()).then_some(&bound);

@@ -80,7 +80,7 @@ impl Session<'_> {
             return Ok(());
         }
         let advice = if was_open {
-            "first grant it the permission with `kontiki ranges access grant --admin`"
+            "first grant the certificate that permission with `kontiki ranges access grant --admin`"
         } else {
             "ask another administrator to make this change"
         };

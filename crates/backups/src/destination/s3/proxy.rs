@@ -59,8 +59,10 @@ impl Proxy {
         let status = String::from_utf8_lossy(&head).split(' ').nth(1).and_then(|code| code.parse::<u16>().ok());
         match status.filter(|_| head.ends_with(b"\r\n\r\n")) {
             Some(200..=299) => Ok(socket),
-            Some(status) => Err(io::Error::other(format!("the proxy has refused with HTTP status {status}"))),
-            None => Err(io::Error::other("the proxy has sent an invalid response")),
+            Some(status) => {
+                Err(io::Error::other(format!("the proxy refused the connection with HTTP status {status}")))
+            }
+            None => Err(io::Error::other("the proxy sent an invalid response")),
         }
     }
 }

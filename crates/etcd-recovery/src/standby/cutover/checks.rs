@@ -65,7 +65,9 @@ pub async fn check<R: Remote>(pair: &Pair<R>, terms: Terms) -> Result<u64, Stand
         Ok(hides_passwords)
     };
     if pair.persist(PATIENCE, refresh).await? {
-        pair.warn("etcd 3.4 does not report changes of passwords, so do not change any until the command has finished");
+        pair.warn(
+            "etcd 3.4 does not report password changes, so do not change any passwords until this command has finished",
+        );
     }
     if terms.fences && record.prefix.is_empty() {
         pair.persist(PATIENCE, async || prefix_fence::warn_of_claims(pair, &record).await).await?;

@@ -36,8 +36,8 @@ pub async fn risks_for_clients<R: Remote>(pair: &Pair<R>) -> Result<Vec<String>,
     let standby = Survey::of(&pair.standby, Side::Standby).await?;
     if matches!(source, Survey::Etcd(_)) || matches!(standby, Survey::Etcd(_)) {
         pair.say(
-            "not checked, because etcd does not report them: the standby's --max-request-bytes and --max-txn-ops must be \
-             at least as high as the source's",
+            "make sure that the standby's --max-request-bytes and --max-txn-ops are at least as high as the source's; \
+             they cannot be checked, because etcd does not report them",
         );
     }
     Ok(risks(&source, &standby))
@@ -72,8 +72,8 @@ fn risks(source: &Survey, standby: &Survey) -> Vec<String> {
     }
     if etcd.v2_requests > 0 {
         risks.push(format!(
-            "etcd has served {} requests of its v2 API. Kontiki neither copies that data nor serves that API, and the \
-             fence does not stop it: move those clients to the v3 API first",
+            "etcd has served {} v2 API requests. Kontiki neither copies v2 data nor serves the v2 API, and the fence \
+             does not block v2 requests: move those clients to the v3 API first",
             etcd.v2_requests
         ));
     }

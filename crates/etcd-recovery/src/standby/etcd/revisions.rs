@@ -41,8 +41,8 @@ pub(in crate::standby) async fn replay<R: Remote>(pair: &Pair<R>, batch: &Replay
                 format!("etcd has a different version of key {}", shown(&revision.changes[0].key))
             }
             Ok(Changed { revision, .. }) => format!(
-                "etcd has stored it as revision {revision}, because a client has written to etcd or one of its \
-                 leases has expired"
+                "etcd stored the change as revision {revision} instead, because a client has written to etcd or one of \
+                 its leases has expired"
             ),
             Err(CallError::Rejected(reason)) => return Err(StandbyError::EtcdRejects(number, reason)),
             Err(error) => {

@@ -13,7 +13,7 @@ pub fn check(case: &Case<'_>, found: &mut Found) {
     if is_remote && !case.has_credentials() && case.cluster.scan.is_ok() {
         found.add(Finding::new(
             "open-access",
-            "the doctor could read all keys over the network, without a certificate or a password",
+            "`kontiki doctor` was able to read all keys over the network without a certificate or a password",
             "enable authentication, or require client certificates",
         ));
     }

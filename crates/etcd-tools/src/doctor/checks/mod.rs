@@ -60,7 +60,7 @@ fn unanswered(found: &mut Found, check: &str, why: &str) {
     found.add(Finding::new(
         "cannot-check",
         format!("cannot check {check}: {why}"),
-        "pass client URLs that serve /metrics for all members in --endpoints. To accept an incomplete examination, add \
+        "pass client URLs that serve /metrics for all members in --endpoints. To accept incomplete results, add \
          --ignore cannot-check",
     ));
 }

@@ -221,7 +221,7 @@ impl Round {
         let state = match chosen {
             Some(Backend::Etcd) => "forwarding clients to etcd",
             Some(Backend::Kontiki) => "forwarding clients to Kontiki",
-            None => "holding clients back, because neither side is known to be the primary",
+            None => "holding client connections, because neither side is known to be the primary",
         };
         if chosen.is_none() && matches!(self.kontiki, KontikiState::Empty | KontikiState::Unrelated) {
             return format!("{state}: no replication is set up between this etcd and the store at --to");

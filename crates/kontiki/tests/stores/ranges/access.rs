@@ -55,10 +55,7 @@ impl Guarded {
             cluster.terminal.text(&by("admin", line)).await;
         }
         cluster.terminal.until(&by("admin", "access list"), |list| list["stores"][0] == "store").await;
-        cluster
-            .terminal
-            .refuses(&by("admin", "access grant teller --write bank"), "first grant it the permission")
-            .await;
+        cluster.terminal.refuses(&by("admin", "access grant teller --write bank"), "first grant the certificate").await;
         for rights in
             ["admin --steer", "teller --write bank", "auditor --read bank", "shop --write shop", "prometheus --monitor"]
         {

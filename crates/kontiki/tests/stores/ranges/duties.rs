@@ -148,7 +148,7 @@ async fn a_lock_stalls_the_resolved_timestamp_once_a_feed_waits_for_it() {
         }
     };
     let observe = async {
-        let cause = format!("a lock of transaction {start}");
+        let cause = format!("a lock held by transaction {start}");
         until_overdue(terminal, "resolved-timestamp", &cause, store.duty_grace()).await;
         write(Write::Rollback { keys: vec!["second".into()], start }).await;
         until_on_time(terminal, "resolved-timestamp").await;

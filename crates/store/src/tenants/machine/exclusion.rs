@@ -7,7 +7,7 @@ use kontiki_raft::{Configuration, Exclusion, NodeId};
 use crate::tenants::slot::Replica;
 
 const REMOVED: &str = "the local replica has been removed from the tenant's Raft group";
-const OTHER_DIRECTORY: &str = "the tenant's Raft group knows this member with a different data directory";
+const OTHER_DIRECTORY: &str = "the tenant's Raft group has recorded a different data directory for this member";
 
 impl Replica {
     pub(super) fn exclude(&mut self, exclusion: Exclusion) {
