@@ -24,8 +24,8 @@ check_lints() {
 # Covers the scripts that are newer than these linters.
 check_script_lints() {
     local venv=$target/lint-venv
-    local benches=(backups.py cloud.py cluster.py deletion.py figures.py growth.py juicefs.py kubernetes.py large.py lists.py
-        nodes.py observers.py plots.py rented.py scale.py serial.py standby.py streams.py watchers.py ycsb.py)
+    local benches=(backups.py cloud.py cluster.py deletion.py figures.py floor.py growth.py juicefs.py kubernetes.py large.py
+        lists.py nodes.py observers.py plots.py rented.py scale.py serial.py standby.py streams.py watchers.py ycsb.py)
     local typed=(.ci/*.py .ci/quick docs/site/{build,sources.py} packaging/sbom.py crates/kontiki/tests/released/record.py)
     if [ ! -x "$venv/bin/mypy" ]; then
         python3 -m venv "$venv"
