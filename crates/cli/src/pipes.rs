@@ -13,6 +13,7 @@ use kontiki_world::platform::{self, is_descriptor_path};
 use crate::Failure;
 use crate::file_kinds::{STORE_COMMANDS, is_store_dir};
 use crate::spool::SpoolFile;
+use crate::steady::Steady;
 
 mod zstd;
 
@@ -85,7 +86,7 @@ pub fn with_plain_file<T>(
     let dir = existing_dir(near);
     let copy = SpoolFile::create_in(dir)
         .map_err(|error| Failure::error(format!("cannot create a temporary file in {}: {error}", dir.display())))?;
-    io::copy(&mut BufReader::with_capacity(1 << 20, source), &mut copy.file()).map_err(|error| {
+    io::copy(&mut BufReader::with_capacity(1 << 20, source), &mut Steady(copy.file())).map_err(|error| {
         let advice = if kontiki_world::is_full(&error) {
             format!("Free up space in {}.", near.display())
         } else {

@@ -4,6 +4,8 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use kontiki_world::freeing::SharedFile;
+pub use kontiki_world::freeing::wait_until_freed;
 use kontiki_world::platform::{self, Platform};
 use tempfile::TempPath;
 
@@ -11,7 +13,7 @@ use tempfile::TempPath;
 /// process is killed. On other systems it needs a name, which is removed when this value is dropped.
 #[derive(Debug)]
 pub struct SpoolFile {
-    file: File,
+    file: SharedFile,
     path: PathBuf,
     _name: Option<TempPath>,
 }
@@ -25,11 +27,11 @@ impl SpoolFile {
     fn create(platform: &dyn Platform, dir: &Path) -> io::Result<SpoolFile> {
         let unnamed = tempfile::tempfile_in(dir)?;
         if let Some(path) = platform.reopen_path(&unnamed) {
-            return Ok(SpoolFile { file: unnamed, path, _name: None });
+            return Ok(SpoolFile { file: SharedFile::new(unnamed), path, _name: None });
         }
         // The leading dot keeps the file from counting as content of a data directory that is about to be restored.
         let (file, name) = tempfile::Builder::new().prefix(".kontiki-spool-").tempfile_in(dir)?.into_parts();
-        Ok(SpoolFile { file, path: name.to_path_buf(), _name: Some(name) })
+        Ok(SpoolFile { file: SharedFile::new(file), path: name.to_path_buf(), _name: Some(name) })
     }
 
     /// The open file, for writing the content.
@@ -37,7 +39,7 @@ impl SpoolFile {
         &self.file
     }
 
-    /// The path for readers. It is valid until this value is dropped.
+    /// The path for readers. It is valid until this value is dropped. A reader that lives longer must be a [`SharedFile`].
     pub fn path(&self) -> &Path {
         &self.path
     }

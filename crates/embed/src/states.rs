@@ -187,6 +187,7 @@ impl States {
 
     /// Removes a file durably, if it exists.
     pub fn remove_file(&self, group: GroupId, path: &Path) -> Result<(), MachineError> {
+        let _held = self.disk.hold_large(path);
         let removed = match self.disk.remove(path) {
             Ok(()) => self.disk.sync_dir(path.parent().unwrap_or(path)),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),

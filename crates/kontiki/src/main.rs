@@ -156,7 +156,7 @@ fn main() -> ExitCode {
                 Err(failure) => return failure.report(),
             };
             match program.try_get_matches_from(&words).and_then(|matches| Arguments::from_arg_matches(&matches)) {
-                Ok(arguments) => run(arguments.command),
+                Ok(arguments) => run_and_clean_up(arguments.command),
                 Err(error) => start::refuse(error, &words[1..], &command_line()),
             }
         }
@@ -165,6 +165,16 @@ fn main() -> ExitCode {
 
 fn command_line() -> clap::Command {
     help::grouped(profile::with_flags(Arguments::command()))
+}
+
+/// A member may share the disk with the command's temporary files. What runs until a signal stops it does not wait for them.
+fn run_and_clean_up(command: Command) -> ExitCode {
+    let waits = !matches!(command, Command::Server { .. } | Command::Store(_) | Command::Standby(_));
+    let code = run(command);
+    if waits {
+        kontiki_cli::spool::wait_until_freed();
+    }
+    code
 }
 
 fn run(command: Command) -> ExitCode {

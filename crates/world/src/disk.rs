@@ -106,6 +106,14 @@ pub trait Disk: Send + Sync + std::fmt::Debug {
     /// `NotFound` if there is no such file.
     fn remove(&self, path: &Path) -> io::Result<()>;
 
+    /// Call this before removing or replacing a file that may be large, or the files in a directory, and keep the result until
+    /// then. Their space is then freed in steps, which does not stall other writers. Whoever reads such a file without a
+    /// [`Disk`] may find it truncated after the removal.
+    #[must_use]
+    fn hold_large(&self, _path: &Path) -> Vec<Arc<dyn File>> {
+        Vec::new()
+    }
+
     /// Removes everything in a directory, durably, and perhaps the directory itself. Does nothing if there is none.
     ///
     /// # Errors

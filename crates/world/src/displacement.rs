@@ -153,6 +153,10 @@ impl Disk for FencedDisk {
         self.checked()?.names(path)
     }
 
+    fn hold_large(&self, path: &Path) -> Vec<Arc<dyn File>> {
+        self.disk.hold_large(path)
+    }
+
     fn background_share(&self) -> f64 {
         self.disk.background_share()
     }

@@ -403,6 +403,10 @@ impl Disk for FaultyDisk {
         self.inner.names(path)
     }
 
+    fn hold_large(&self, path: &Path) -> Vec<Arc<dyn File>> {
+        self.inner.hold_large(path)
+    }
+
     fn background_share(&self) -> f64 {
         self.inner.background_share()
     }

@@ -66,6 +66,9 @@ mod displacement;
 mod duration;
 mod entropy;
 mod faulty;
+#[cfg(unix)]
+#[doc(hidden)]
+pub mod freeing;
 mod hashing;
 mod lock;
 #[cfg(unix)]

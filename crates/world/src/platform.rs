@@ -97,6 +97,11 @@ pub trait Platform: Sync + std::fmt::Debug {
         false
     }
 
+    /// True if the file is on an ext4 file system.
+    fn is_ext4(&self, _file: &File) -> bool {
+        false
+    }
+
     /// Passes a hint to the page cache. The content of the file is not affected.
     fn advise(&self, file: &File, advice: Advice);
 

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::disk::{Disk, File, OpenMode};
+use crate::freeing::SharedFile;
 use crate::lock::DirectoryLock;
 use crate::real::{RealDisk, RealFile, open_to_read};
 
@@ -25,7 +26,7 @@ impl Disk for ReadOnlyDisk {
         if mode == OpenMode::New {
             return Err(refused());
         }
-        Ok(Arc::new(ReadOnlyFile(RealFile::new(open_to_read(path)?))))
+        Ok(Arc::new(ReadOnlyFile(RealFile::new(SharedFile::open_with(path, open_to_read)?))))
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {

@@ -13,6 +13,7 @@ use rustix::io::Errno;
 use crate::clock::count_read_wait;
 use crate::data_dir::directory_of;
 use crate::disk::{Disk, DiskSpace, File, OpenMode, is_full};
+use crate::freeing::SharedFile;
 use crate::lock::{DirectoryLock, LOCK_NAME};
 use crate::platform::{self, Advice, Direct};
 
@@ -36,7 +37,11 @@ impl Disk for RealDisk {
                 options.create(true).truncate(false);
             }
         }
-        Ok(Arc::new(RealFile::new(options.open(path).map_err(explain_link)?)))
+        Ok(Arc::new(RealFile::new(SharedFile::open_with(path, |path| options.open(path).map_err(explain_link))?)))
+    }
+
+    fn hold_large(&self, path: &Path) -> Vec<Arc<dyn File>> {
+        SharedFile::hold_large(path).into_iter().map(|file| Arc::new(RealFile::new(file)) as Arc<dyn File>).collect()
     }
 
     fn clear_dir(&self, dir: &Path) -> io::Result<()> {
@@ -121,13 +126,13 @@ fn names_in(dir: &Path, of_dirs: bool) -> io::Result<Vec<String>> {
 
 #[derive(Debug)]
 pub(crate) struct RealFile {
-    file: fs::File,
+    file: SharedFile,
     /// For direct appends, once there was one; `None` inside if they are not supported.
     direct: OnceLock<Option<Mutex<Direct>>>,
 }
 
 impl RealFile {
-    pub(crate) fn new(file: fs::File) -> RealFile {
+    pub(crate) fn new(file: SharedFile) -> RealFile {
         RealFile { file, direct: OnceLock::new() }
     }
 }
@@ -239,7 +244,7 @@ const NO_FOLLOW: i32 = OFlags::NOFOLLOW.bits() as i32;
 
 /// Options for opening files of a member: for reading and writing, with permissions for the owner alone if the file is
 /// created, and never through a link.
-fn own_file() -> OpenOptions {
+pub(crate) fn own_file() -> OpenOptions {
     let mut options = OpenOptions::new();
     options.read(true).write(true).mode(FILE_MODE).custom_flags(NO_FOLLOW);
     options

@@ -201,6 +201,7 @@ impl<M: BatchMachine> Adapter<M> {
         // This comes before the new file gets its name. Otherwise a checkpoint that is being written could replace it.
         self.abandon_checkpoint();
         let (states, path) = (&self.common.states, self.common.states.path(group));
+        let _held = states.disk.hold_large(&path);
         give_name(&*states.disk, &states.received_path(group), &path)
             .map_err(|error| disk_failure(group, &path, &error))?;
         self.set_configuration(meta.position.index, Arc::clone(&saved.meta.configuration));

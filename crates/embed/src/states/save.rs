@@ -167,6 +167,7 @@ impl States {
             Ok(bytes) => bytes,
             Err(error) => return failed(error),
         };
+        let _held = [&path, &new].map(|path| self.disk.hold_large(path));
         let abandoned = request.abandoned.lock();
         let named = if *abandoned { self.disk.remove(&new) } else { give_name(&*self.disk, &new, &path) };
         named.map(|()| Written::File(bytes)).or_else(failed)

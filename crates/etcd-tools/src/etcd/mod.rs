@@ -2,18 +2,19 @@
 //!
 //! [`load`] copies etcd's database, [`replay`] applies the entries of its log, and [`save`] writes a database.
 
-pub mod freeing;
 pub mod load;
 pub mod replay;
 pub mod save;
 pub mod scratch;
 
 use std::path::Path;
+use std::sync::Arc;
 
 use kontiki_etcd_files::Error as FileError;
 
 use kontiki_cli::Failure;
 use kontiki_cli::spool::SpoolFile;
+use kontiki_world::freeing::SharedFile;
 
 /// Why a conversion failed.
 #[derive(Debug, thiserror::Error)]
@@ -36,9 +37,10 @@ impl From<Error> for Failure {
 }
 
 /// A file without a name, close to `near`.
-pub fn temporary_file(near: &Path) -> Result<std::fs::File, Error> {
+pub fn temporary_file(near: &Path) -> Result<Arc<SharedFile>, Error> {
     let dir = kontiki_cli::pipes::existing_dir(near);
-    Ok(tempfile::tempfile_in(dir).map_err(FileError::io("create a temporary file in", dir))?)
+    let file = tempfile::tempfile_in(dir).map_err(FileError::io("create a temporary file in", dir))?;
+    Ok(Arc::new(SharedFile::new(file)))
 }
 
 /// A temporary file close to `near` that readers can open by its path.

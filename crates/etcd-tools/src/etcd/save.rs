@@ -5,6 +5,7 @@ use std::path::Path;
 
 use kontiki_api::{auth, kv as mvccpb, rpc};
 use kontiki_cli::progress::Progress;
+use kontiki_cli::steady::SYNC_BYTES;
 use kontiki_etcd_files::schema::{self, Lease, Meta, Place};
 use kontiki_etcd_files::{DatabaseWriter, Error as FileError};
 use kontiki_kv::{Accounts, Alarm, KeyValue, Permission, PermissionKind, Reader, Written};
@@ -22,6 +23,7 @@ pub fn save(state: &Reader, marker: Option<&str>, file: &File, path: &Path) -> R
     // history, and would otherwise start at the revision of the last change.
     let mut compacted = state.compacted();
     let mut last = compacted.max(1);
+    let mut unsynced = 0;
     state.history(|Written { kv, sub, deleted }| {
         let KeyValue { key, create_revision, mod_revision, version, value, lease } = kv;
         if mod_revision > last + 1 {
@@ -33,6 +35,11 @@ pub fn save(state: &Reader, marker: Option<&str>, file: &File, path: &Path) -> R
             false => mvccpb::KeyValue { key, create_revision, mod_revision, version, value, lease },
         };
         progress.advance(row.encoded_len() as u64);
+        unsynced += row.encoded_len() as u64;
+        if unsynced >= SYNC_BYTES {
+            file.sync_data().map_err(&io)?;
+            unsynced = 0;
+        }
         let place = Place { revision: mod_revision, sub, deleted };
         writer.put(place.encode(), row.encode_to_vec()).map_err(|error| Error::File(io(error)))
     })?;

@@ -1,21 +1,22 @@
 //! A temporary file as the place for a state. Like a [steady](kontiki_cli::steady) writer, it syncs every few megabytes.
 
-use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt as _;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use kontiki_cli::steady::SYNC_BYTES;
+use kontiki_world::freeing::SharedFile;
 
 /// The storage of a state that only this process uses.
 #[derive(Debug)]
 pub struct Scratch {
-    file: File,
+    file: Arc<SharedFile>,
     unsynced: AtomicU64,
 }
 
 impl Scratch {
-    pub fn new(file: File) -> Scratch {
+    pub fn new(file: Arc<SharedFile>) -> Scratch {
         Scratch { file, unsynced: AtomicU64::new(0) }
     }
 }

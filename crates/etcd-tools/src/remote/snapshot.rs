@@ -1,13 +1,13 @@
 //! Receives a snapshot of etcd or Kontiki into a temporary file, and reads its history in bounded memory.
 
-use std::fs::File;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_api::rpc::SnapshotResponse;
+use kontiki_cli::spool::SpoolFile;
+use kontiki_etcd_files::Database;
 use kontiki_etcd_files::schema::{self, Meta, Place};
-use kontiki_etcd_files::{Database, Error as FileError};
 use kontiki_etcd_recovery::standby::{CallError, Snapshot, SnapshotContents};
 use kontiki_kv::{KeyValue, Kv, Written};
 use tokio::sync::{mpsc, oneshot};
@@ -16,9 +16,8 @@ use tonic::Streaming;
 
 use super::link::broken_stream;
 use crate::download::append;
-use crate::etcd::freeing::FreedInSteps;
-use crate::etcd::{Error, load, spool_file, temporary_file};
-use crate::unpack::unpack_into;
+use crate::etcd::{Error, load, spool_file};
+use crate::unpack::unpack;
 
 /// A snapshot is given up if no part of it arrives for this long.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
@@ -32,8 +31,8 @@ enum Versions {
 
 struct History {
     versions: Versions,
-    /// The file from which `versions` reads. It is declared last, so that it is freed after that reader has been dropped.
-    _file: FreedInSteps,
+    /// The file of etcd's database. It is declared last, so that it is freed after its reader has been dropped.
+    _spool: Option<SpoolFile>,
 }
 
 pub struct SpooledSnapshot {
@@ -44,13 +43,12 @@ pub struct SpooledSnapshot {
 }
 
 fn unusable(error: impl std::fmt::Display) -> CallError {
-    CallError::Rejected(format!("cannot read the temporary copy of its snapshot in TMPDIR: {error}"))
+    CallError::Rejected(format!("cannot read the temporary copy of the snapshot in TMPDIR: {error}"))
 }
 
 pub async fn receive(mut parts: Streaming<SnapshotResponse>) -> Result<SpooledSnapshot, CallError> {
     let dir = std::env::temp_dir();
     let spool = spool_file(&dir).map_err(unusable)?;
-    let received = freed_in_steps(spool.file(), &dir).map_err(unusable)?;
     loop {
         let part = timeout(SILENCE_MAX, parts.message()).await;
         let part = part.map_err(|_| CallError::Unavailable("the transfer of its snapshot has stalled".to_owned()))?;
@@ -61,15 +59,12 @@ pub async fn receive(mut parts: Streaming<SnapshotResponse>) -> Result<SpooledSn
     }
     // Unlike the runtime's blocking tasks, a thread does not delay the exit of the command.
     let (sender, opened) = oneshot::channel();
-    std::thread::spawn(move || drop(sender.send(open(spool.path(), received, &dir))));
+    std::thread::spawn(move || drop(sender.send(open(spool, &dir))));
     opened.await.map_err(unusable)?.map_err(unusable)
 }
 
-fn freed_in_steps(file: &File, dir: &Path) -> Result<FreedInSteps, Error> {
-    Ok(FreedInSteps::new(file).map_err(FileError::io("use a temporary file in", dir))?)
-}
-
-fn open(path: &Path, received: FreedInSteps, dir: &Path) -> Result<SpooledSnapshot, Error> {
+fn open(spool: SpoolFile, dir: &Path) -> Result<SpooledSnapshot, Error> {
+    let path = spool.path();
     let (contents, history) = if Database::is_one(path) {
         let database = Database::open_snapshot(path, true)?;
         if !database.has_digest() {
@@ -80,18 +75,15 @@ fn open(path: &Path, received: FreedInSteps, dir: &Path) -> Result<SpooledSnapsh
         let accounts = load::accounts(&database)?;
         let contents =
             SnapshotContents { revision: meta.compacted.max(1), compacted: meta.compacted, leases, accounts };
-        (contents, History { versions: Versions::Etcd(database, meta), _file: received })
+        (contents, History { versions: Versions::Etcd(database, meta), _spool: Some(spool) })
     } else {
-        let file = temporary_file(dir)?;
-        let unpacked = freed_in_steps(&file, dir)?;
-        let (state, _) = unpack_into(file, path, dir)?;
-        drop(received); // the state has its own copy of everything
+        let (state, _) = unpack(path, dir)?;
         let reader = state.reader();
         let leases = reader.leases()?;
         let accounts = reader.accounts();
         let contents =
             SnapshotContents { revision: reader.revision(), compacted: reader.compacted(), leases, accounts };
-        (contents, History { versions: Versions::Kontiki(state), _file: unpacked })
+        (contents, History { versions: Versions::Kontiki(state), _spool: None })
     };
     Ok(SpooledSnapshot { contents, history: Arc::new(history), portions: None })
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use kontiki_cli::Failure;
 use kontiki_cli::spool::SpoolFile;
+use kontiki_cli::steady::Steady;
 use kontiki_etcd_recovery::replay::Changes;
 use kontiki_etcd_recovery::repository::{Backup, Repository, SNAPSHOT};
 use kontiki_etcd_recovery::save;
@@ -85,7 +86,7 @@ pub fn read(point: &RestorePoint) -> Result<(SnapshotFile, String), Failure> {
         };
         let replayed = SpoolFile::create_in(&std::env::temp_dir()).map_err(failed)?;
         while let Some(blob) = stream.next_blob().map_err(Failure::caused_by)? {
-            replayed.file().write_all(&blob.bytes).map_err(failed)?;
+            Steady(replayed.file()).write_all(&blob.bytes).map_err(failed)?;
         }
         Ok((open(replayed.path())?, changes.describe_tenant(false)))
     })
@@ -172,6 +173,7 @@ fn with_file<T>(
         ))
     };
     let copy = SpoolFile::create_in(&std::env::temp_dir()).map_err(failed)?;
-    io::copy(&mut repository.destination.read(&path).map_err(Failure::caused_by)?, &mut copy.file()).map_err(failed)?;
+    let source = repository.destination.read(&path).map_err(Failure::caused_by)?;
+    io::copy(&mut io::BufReader::with_capacity(1 << 20, source), &mut Steady(copy.file())).map_err(failed)?;
     read(copy.path())
 }

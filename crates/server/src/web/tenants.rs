@@ -336,6 +336,9 @@ fn endpoints(host: &Host, record: &Record, members: &[Member]) -> Value {
     })
 }
 
+/// The kernel would otherwise flush gigabytes at once, and the log would wait for them.
+const UPLOAD_SYNC_BYTES: usize = 8 << 20;
+
 /// The file of a snapshot that is being restored. Dropping this removes it.
 struct Upload(PathBuf);
 
@@ -347,7 +350,16 @@ impl Upload {
         let failed = |error| Status::resource_exhausted(format!("cannot write {}: {error}", self.0.display()));
         let mut file = std::fs::File::create_new(path).map_err(failed)?;
         let writer = tokio::task::spawn_blocking(move || {
-            std::iter::from_fn(|| pieces.blocking_recv()).try_for_each(|piece| file.write_all(&piece))
+            let mut unsynced = 0;
+            while let Some(piece) = pieces.blocking_recv() {
+                file.write_all(&piece)?;
+                unsynced += piece.len();
+                if unsynced >= UPLOAD_SYNC_BYTES {
+                    file.sync_data()?;
+                    unsynced = 0;
+                }
+            }
+            Ok(())
         });
         let mut settings = Vec::new();
         while let Some(piece) = body.next().await {
@@ -366,6 +378,7 @@ impl Upload {
 
 impl Drop for Upload {
     fn drop(&mut self) {
+        let _held = kontiki_world::freeing::SharedFile::hold_large(&self.0);
         drop(std::fs::remove_file(&self.0)); // otherwise after the next start
     }
 }

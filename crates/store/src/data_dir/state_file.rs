@@ -374,6 +374,7 @@ impl StateDir {
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
+        let _held = self.disk.hold_large(path);
         if self.disk.exists(path)? { self.disk.remove(path) } else { Ok(()) }
     }
 
@@ -382,6 +383,7 @@ impl StateDir {
     /// # Errors
     /// If the operating system reports one.
     pub fn install_incoming(&self) -> io::Result<StateFile> {
+        let _held = self.disk.hold_large(&self.current());
         self.disk.rename(&self.incoming(), &self.current())?;
         self.installed()
     }

@@ -1,6 +1,5 @@
 //! Reads snapshot files. The digest of the whole file is checked before anything in it is used.
 
-use std::fs::File;
 use std::io::{self, BufReader, Read};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -8,6 +7,7 @@ use std::sync::OnceLock;
 
 use bytes::Bytes;
 use kontiki_kv::SnapshotTally;
+use kontiki_world::freeing::SharedFile;
 use sha2::{Digest, Sha256};
 
 use super::error::{HeaderProblem, SnapshotError};
@@ -35,7 +35,7 @@ pub struct SnapshotFile {
 /// Where the bytes of a snapshot are.
 #[derive(Debug)]
 enum Content {
-    File(File),
+    File(SharedFile),
     Memory(Bytes),
 }
 
@@ -90,7 +90,7 @@ impl SnapshotFile {
     /// If the file cannot be read, is not a snapshot, or is damaged.
     pub fn open(path: &Path, check_digest: bool, progress: &mut dyn FnMut(u64)) -> Result<SnapshotFile, SnapshotError> {
         let io = |action| move |source| SnapshotError::Io { action, path: path.to_owned(), source };
-        let file = File::open(path).map_err(io("open"))?;
+        let file = SharedFile::open(path).map_err(io("open"))?;
         let bytes = file.metadata().map_err(io("open"))?.len();
         SnapshotFile::check(Content::File(file), bytes, path, check_digest, progress)
     }

@@ -50,6 +50,11 @@ impl Platform for Linux {
             && preadv2(file, &mut [io::IoSliceMut::new(buffer)], offset, ReadWriteFlags::NOWAIT) == Ok(wanted)
     }
 
+    fn is_ext4(&self, file: &File) -> bool {
+        const EXT4_SUPER_MAGIC: fs::FsWord = 0xef53;
+        fs::fstatfs(file).is_ok_and(|found| found.f_type == EXT4_SUPER_MAGIC)
+    }
+
     fn advise(&self, file: &File, advice: Advice) {
         // A hint that the kernel rejects costs only speed.
         let _ = match advice {

@@ -10,6 +10,7 @@ use kontiki_cli::output::gotext::size;
 use kontiki_cli::pipes::with_plain_file;
 use kontiki_cli::progress::Progress;
 use kontiki_tikv::operator::findings::count;
+use kontiki_world::freeing::SharedFile;
 use serde_json::json;
 
 use super::file::{Fault, Head, Reader, Totals};
@@ -22,15 +23,15 @@ pub struct Checked {
     pub(super) head: Head,
     pub(super) totals: Totals,
     pub(super) checksum: u32,
-    file: File,
+    file: SharedFile,
 }
 
 impl Checked {
     pub fn open(path: &Path) -> Result<Checked, Failure> {
         let read = |plain: &Path| {
-            let file = File::open(plain)?;
+            let file = SharedFile::open(plain)?;
             let progress = Progress::of_bytes("Checking", file.metadata()?.len());
-            let (mut reader, head) = Reader::begin(BufReader::new(&file))?;
+            let (mut reader, head) = Reader::begin(BufReader::new(&*file))?;
             while reader.rows()?.is_some() {
                 progress.reach(reader.position());
             }
@@ -46,8 +47,8 @@ impl Checked {
 
     /// Begins to read the rows again.
     pub(super) fn reader(&self) -> Result<Reader<BufReader<&File>>, Fault> {
-        (&self.file).rewind()?;
-        Ok(Reader::begin(BufReader::new(&self.file))?.0)
+        (&*self.file).rewind()?;
+        Ok(Reader::begin(BufReader::new(&*self.file))?.0)
     }
 }
 
