@@ -19,7 +19,7 @@ fn restore(site: &Site, at: usize, destination: &Path, extra: &[&str]) -> Result
     let command = ["backup", "restore", "--all", "--from", destination.to_str().unwrap()];
     let words: Vec<&str> = command.into_iter().chain(flags.map(String::as_str)).chain(extra.iter().copied()).collect();
     let (status, out, error) = run(site.cluster.directory(), &words);
-    assert!(!error.contains("nothing shows"), "these clusters have always recorded their history: {error}");
+    assert!(!error.contains("come from the same copy"), "these clusters have always recorded their history: {error}");
     if status.success() { Ok(out) } else { Err(error) }
 }
 
