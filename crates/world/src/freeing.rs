@@ -2,23 +2,23 @@
 //!
 //! ext4 frees a file's blocks when its last name and its last descriptor are gone. With the `discard` mount option, every sync
 //! on that file system then waits until the disk has been told about all of them, which takes seconds for a few gigabytes. So
-//! the last [`SharedFile`] of a large file without a name truncates it step by step, on a thread.
+//! the *owner* of a large file without a name truncates it step by step, on a thread.
 //!
-//! **Invariant: a file is truncated only if it has no name, and no other `SharedFile` in any process has it open.** Each
+//! **Invariant: a file is truncated only if it has an owner and no name, and no other [`SharedFile`] has it open.** Each
 //! `SharedFile` holds a shared `flock`, and truncating needs the exclusive one. A reader with a plain descriptor is not
-//! protected, so only Kontiki's private files are removed this way: never backups or exports, which other programs copy.
+//! protected, so only Kontiki's private files get an owner: never backups, exports or an application's files.
 //!
 //! ext4's journal commits in order, so a crash cannot bring back the name of a truncated file. Without a journal, that relies on
-//! syncing the directory before the last holder is dropped.
+//! syncing the directory before the owner is dropped.
 
-use std::fs::{self, File};
+use std::fs::{self, File, TryLockError};
 use std::io;
 use std::ops::Deref;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::thread::{self, JoinHandle};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use kontiki_sync::Mutex;
 use rustix::fs::fstatvfs;
@@ -31,28 +31,31 @@ const STEP_BYTES: u64 = 32 << 20;
 const LARGE_BYTES: u64 = 4 * STEP_BYTES;
 /// A disk is short of space if less than one part in this many is available.
 const RESERVE_DIVISOR: u64 = 20;
+/// How often an owner checks whether the last reader has gone.
+const POLL: Duration = Duration::from_millis(100);
 
 static THREADS: Mutex<Vec<JoinHandle<()>>> = Mutex::new(Vec::new());
 /// A holder could not get its shared lock, so the exclusive lock proves nothing, and this process truncates no more files.
 static HAS_UNLOCKED_HOLDER: AtomicBool = AtomicBool::new(false);
+/// Somebody waits for the threads, so they must not wait for readers.
+static IS_FINISHING: AtomicBool = AtomicBool::new(false);
 
 /// An open file that is not truncated while this value exists. Do not let a duplicate of its descriptor outlive it.
 #[derive(Debug)]
 pub struct SharedFile {
     file: File,
-    /// False on other file systems, where this is an ordinary file.
-    is_locked: bool,
+    is_owner: bool,
 }
 
 impl SharedFile {
-    /// For a file that the caller has just created, and that nobody else has open.
+    /// Becomes the owner of a temporary file that the caller has just created.
     #[must_use]
     pub fn new(file: File) -> SharedFile {
-        let is_locked = platform::current().is_ext4(&file) && file.try_lock_shared().is_ok();
-        SharedFile { file, is_locked }
+        let is_owner = platform::current().is_ext4(&file) && file.try_lock_shared().is_ok();
+        SharedFile { file, is_owner }
     }
 
-    /// Opens a file for reading. Such a holder protects the file, but cannot truncate it.
+    /// Opens a file for reading.
     ///
     /// # Errors
     /// Errors of the operating system.
@@ -64,20 +67,24 @@ impl SharedFile {
         loop {
             let file = open(path)?;
             if !platform::current().is_ext4(&file) {
-                return Ok(SharedFile { file, is_locked: false });
+                return Ok(SharedFile { file, is_owner: false });
             }
-            let is_locked = file.try_lock_shared().is_ok();
             // A file that lost its name before it was locked may already be truncated, so the path is opened again. A path
             // that still leads to it goes through the descriptor of another holder.
-            let opened = file.metadata()?;
-            if opened.nlink() > 0 || fs::metadata(path).is_ok_and(|named| named.ino() == opened.ino()) {
-                HAS_UNLOCKED_HOLDER.fetch_or(!is_locked, SeqCst);
-                return Ok(SharedFile { file, is_locked });
+            let is_current = || -> io::Result<bool> {
+                let opened = file.metadata()?;
+                Ok(opened.nlink() > 0 || fs::metadata(path).is_ok_and(|named| named.ino() == opened.ino()))
+            };
+            if file.try_lock_shared().is_err() && is_current()? {
+                HAS_UNLOCKED_HOLDER.store(true, SeqCst);
+            }
+            if is_current()? {
+                return Ok(SharedFile { file, is_owner: false });
             }
         }
     }
 
-    /// Opens the file at `path`, or the files directly in that directory, if they are large. Keep the result until they have
+    /// Owns the file at `path`, or the files directly in that directory, if they are large. Keep the result until they have
     /// been removed or replaced. A file that cannot be opened is left out, and will be freed at once.
     #[must_use]
     pub fn hold_large(path: &Path) -> Vec<SharedFile> {
@@ -89,17 +96,11 @@ impl SharedFile {
             path.symlink_metadata().ok().filter(|found| found.is_file() && found.len() >= LARGE_BYTES)?;
             // On some network file systems, even opening a file for writing has effects.
             File::open(path).ok().filter(|file| platform::current().is_ext4(file))?;
-            SharedFile::open_with(path, |path| own_file().open(path)).ok()
+            let mut held = SharedFile::open_with(path, |path| own_file().open(path)).ok()?;
+            held.is_owner = true;
+            Some(held)
         };
         paths.iter().filter_map(|path| hold(path)).collect()
-    }
-
-    /// Takes the exclusive lock if the invariant allows truncating the file.
-    fn claim(&self) -> bool {
-        self.is_locked
-            && !HAS_UNLOCKED_HOLDER.load(SeqCst)
-            && self.file.metadata().is_ok_and(|found| found.nlink() == 0 && found.len() >= LARGE_BYTES)
-            && self.file.try_lock().is_ok()
     }
 }
 
@@ -111,21 +112,20 @@ impl Deref for SharedFile {
     }
 }
 
-impl io::Read for SharedFile {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.file.read(buffer)
-    }
-}
-
 impl Drop for SharedFile {
     fn drop(&mut self) {
+        let is_unwanted = |found: fs::Metadata| found.nlink() == 0 && found.len() >= LARGE_BYTES;
         // On a full disk, the caller relies on having the space when this returns.
-        if !self.claim() || is_space_needed(&self.file) {
+        if !self.is_owner || !self.file.metadata().is_ok_and(is_unwanted) || is_space_needed(&self.file) {
             return;
         }
-        // However the steps end, closing the file frees the rest.
+        // However the thread ends, closing the file frees the rest.
         let Ok(file) = self.file.try_clone() else { return };
-        let free = move || drop(shrink(&file, is_space_needed));
+        let free = move || {
+            if wait_for_readers(&file) {
+                drop(shrink(&file, is_space_needed));
+            }
+        };
         if let Ok(thread) = thread::Builder::new().name("kontiki-free".to_owned()).spawn(free) {
             let mut threads = THREADS.lock();
             threads.retain(|thread| !thread.is_finished());
@@ -134,10 +134,24 @@ impl Drop for SharedFile {
     }
 }
 
-/// Waits until all files have been freed. If the process exits before that, the kernel frees the rest at once.
+/// Waits until the files without readers have been freed. If the process exits before that, the kernel frees the rest at once.
 pub fn wait_until_freed() {
     let threads = std::mem::take(&mut *THREADS.lock());
+    IS_FINISHING.store(true, SeqCst);
     threads.into_iter().for_each(|thread| drop(thread.join()));
+    IS_FINISHING.store(false, SeqCst);
+}
+
+/// Returns true if the invariant allows truncating a file that has no name.
+fn wait_for_readers(file: &File) -> bool {
+    loop {
+        let is_last_attempt = IS_FINISHING.load(SeqCst) || is_space_needed(file);
+        match file.try_lock() {
+            Ok(()) => return !HAS_UNLOCKED_HOLDER.load(SeqCst),
+            Err(TryLockError::WouldBlock) if !is_last_attempt => thread::sleep(POLL),
+            Err(_) => return false,
+        }
+    }
 }
 
 /// A full disk would be worse than a slow one, so there must be room for another file of this size.
@@ -188,8 +202,8 @@ mod tests {
 
         /// Tests take turns, because each must wait for its own threads.
         fn length_after(&self, action: impl FnOnce()) -> u64 {
-            static TURN: std::sync::Mutex<()> = std::sync::Mutex::new(());
-            let _turn = TURN.lock().unwrap();
+            static TURN: Mutex<()> = Mutex::new(());
+            let _turn = TURN.lock();
             action();
             wait_until_freed();
             self.observer.metadata().unwrap().len()
@@ -203,15 +217,26 @@ mod tests {
     }
 
     #[test]
-    fn only_the_last_holder_truncates_a_removed_file() {
+    fn an_owner_truncates_a_removed_file_after_its_last_reader_has_gone() {
         let large = Large::new();
-        let writer = RealDisk.open(&large.path, OpenMode::Existing).unwrap();
-        let reader = SharedFile::open(&large.path).unwrap();
+        let reader = RealDisk.open(&large.path, OpenMode::Existing).unwrap();
         let held = RealDisk.hold_large(large.dir.path());
         RealDisk.remove(&large.path).unwrap();
-        assert_eq!(large.length_after(|| drop(held)), LARGE_BYTES);
-        assert_eq!(large.length_after(|| drop(reader)), LARGE_BYTES);
-        assert_eq!(large.length_after(|| drop(writer)), large.freed_length());
+        let length = large.length_after(|| {
+            drop(held);
+            thread::sleep(POLL);
+            assert_eq!(reader.len().unwrap(), LARGE_BYTES);
+            drop(reader);
+        });
+        assert_eq!(length, large.freed_length());
+    }
+
+    #[test]
+    fn a_file_without_an_owner_is_not_truncated() {
+        let large = Large::new();
+        let writer = RealDisk.open(&large.path, OpenMode::Existing).unwrap();
+        RealDisk.remove(&large.path).unwrap();
+        assert_eq!(large.length_after(|| drop(writer)), LARGE_BYTES);
     }
 
     #[test]

@@ -394,6 +394,7 @@ impl StateDir {
     /// If the operating system reports one.
     pub fn install_smaller(&self) -> io::Result<StateFile> {
         self.keep_smaller();
+        let _held = self.disk.hold_large(&self.current());
         // A new name may also need space. Only checkpoints wait for this thread.
         self.space.wait_for(|| self.disk.rename(&self.smaller(), &self.current()))?;
         self.installed()
