@@ -94,7 +94,7 @@ mod tests {
     fn the_backups_before_the_first_recorded_one_stay_ambiguous() {
         let storage = Memory::default();
         let recorded = Recorded::of(&storage, "backups");
-        assert!(recorded.ambiguity(5).unwrap().contains("below feature level 1"));
+        assert!(recorded.ambiguity(5).unwrap().contains("before the cluster reached feature level 1"));
         recorded.begin_at(5).unwrap();
         recorded.begin_at(6).unwrap();
         assert_eq!([4, 5, 6].map(|position| recorded.ambiguity(position).is_some()), [true, false, false]);
