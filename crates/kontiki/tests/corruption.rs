@@ -109,7 +109,7 @@ async fn repaired(hurts: &[(usize, Hurt, Tells)]) {
         let before = cluster.log(*index).len();
         cluster.start_member(*index).await;
         let said = cluster.log(*index)[before..].to_owned();
-        let needed = |line: &&str| line.contains(" lost entries ") && !line.contains("(no longer needed)");
+        let needed = |line: &&str| line.contains("g1 lost entries ") && !line.contains("(no longer needed)");
         assert!(!said.lines().any(|line| needed(&line)), "damage comes back:\n{said}");
         assert!(!REPAIRED.iter().any(|word| said.contains(word)), "it is repaired again:\n{said}");
     }

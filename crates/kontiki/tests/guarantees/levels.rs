@@ -37,7 +37,7 @@ fn the_etcd_store_shows_its_level_and_refuses_features_above_it() {
     release_hold(&mut cluster);
     expect(&cluster, "ctl", &["status"], &[("/featureLevel", json!(1)), ("/rollbackPossible", json!(false))]);
     let refusal = cluster.tool("ctl", &["downgrade", "validate", "0.1.3"]).unwrap_err();
-    assert!(refusal.contains("needs 0.1.4 or later"), "{refusal}");
+    assert!(refusal.contains("requires 0.1.4 or later"), "{refusal}");
     cluster.until_level_is_committed();
     cluster.kill(2);
     cluster.until_serves(0);
