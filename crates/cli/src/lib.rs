@@ -30,7 +30,6 @@ pub mod process;
 pub mod progress;
 pub mod settings;
 pub mod spool;
-pub mod steady;
 pub mod units;
 pub mod url;
 pub mod version;

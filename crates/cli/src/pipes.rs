@@ -13,7 +13,7 @@ use kontiki_world::platform::{self, is_descriptor_path};
 use crate::Failure;
 use crate::file_kinds::{STORE_COMMANDS, is_store_dir};
 use crate::spool::SpoolFile;
-use crate::steady::Steady;
+use kontiki_world::steady::Steady;
 
 mod zstd;
 

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
 use kontiki_world::data_dir::give_name;
-use kontiki_world::{Disk, File, OpenMode};
+use kontiki_world::{Disk, File, OpenMode, steady};
 
 #[cfg(test)]
 mod tests;
@@ -65,7 +65,7 @@ pub trait Sink {
 
 impl Sink for Arc<dyn File> {
     fn put(&mut self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        self.write_all_at(bytes, offset)
+        steady::write_at(&**self, bytes, offset)
     }
 
     fn sync(&mut self) -> io::Result<()> {

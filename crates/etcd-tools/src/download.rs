@@ -7,11 +7,11 @@ use std::path::Path;
 use kontiki_api::rpc::SnapshotRequest;
 use kontiki_cli::Failure;
 use kontiki_cli::progress::Progress;
-use kontiki_cli::steady::Steady;
 use kontiki_etcd_client::Context;
 use kontiki_etcd_files::Error as FileError;
 use kontiki_store::recovery::extract_tenant;
 use kontiki_store::{SnapshotStream, offline_snapshot};
+use kontiki_world::steady::Steady;
 use tempfile::TempDir;
 
 use crate::etcd::Error;

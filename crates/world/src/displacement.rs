@@ -154,7 +154,7 @@ impl Disk for FencedDisk {
     }
 
     fn hold_large(&self, path: &Path) -> Vec<Arc<dyn File>> {
-        self.disk.hold_large(path)
+        self.checked().map(|disk| disk.hold_large(path)).unwrap_or_default()
     }
 
     fn background_share(&self) -> f64 {
@@ -219,6 +219,8 @@ mod tests {
         assert!(disk.remove(&state).is_err() && disk.open(&state, OpenMode::Existing).is_err());
         assert!(disk.rename(&moved.join("state"), &state).is_err());
         assert_eq!(fs::read(&state).unwrap(), b"restored");
+        fs::File::create(&state).unwrap().set_len(1 << 30).unwrap();
+        assert!(disk.hold_large(&state).is_empty());
 
         fs::remove_dir_all(&dir).unwrap();
         fs::rename(&moved, &dir).unwrap();

@@ -156,7 +156,8 @@ fn wait_for_readers(file: &File) -> bool {
 
 /// A full disk would be worse than a slow one, so there must be room for another file of this size.
 fn is_space_needed(file: &File) -> bool {
-    let (Ok(space), Ok(found)) = (fstatvfs(file), file.metadata()) else { return true };
+    let Ok(space) = fstatvfs(file) else { return true };
+    let Ok(found) = file.metadata() else { return true };
     space.f_bavail < space.f_blocks / RESERVE_DIVISOR
         || space.f_bavail.saturating_mul(space.f_frsize) < found.blocks().saturating_mul(512)
 }

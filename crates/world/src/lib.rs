@@ -81,6 +81,8 @@ mod read_only;
 #[cfg(unix)]
 mod real;
 mod sim;
+#[doc(hidden)]
+pub mod steady;
 
 pub use clock::{Clock, Sleep, before};
 #[cfg(unix)]

@@ -12,7 +12,7 @@ use kontiki_engine::MachineError;
 use kontiki_history::{Place, Relation};
 use kontiki_raft::{GroupId, Index, SnapshotMeta};
 use kontiki_sync::Mutex;
-use kontiki_world::{File, OpenMode, is_full};
+use kontiki_world::{File, OpenMode, is_full, steady};
 
 use crate::adapter::common::Common;
 use crate::adapter::opening::LoadError;
@@ -165,7 +165,7 @@ impl<M> Progress<M> {
                 self.file.insert(file)
             }
         };
-        file.write_all_at(part, self.bytes)?;
+        steady::write_at(&**file, part, self.bytes)?;
         self.bytes += part.len() as u64;
         if last { file.sync_data() } else { Ok(()) }
     }

@@ -41,6 +41,16 @@ fn what_is_written_comes_back() {
 }
 
 #[test]
+fn a_large_file_is_synced_while_it_is_written() {
+    let syncs_for = |bytes: u64| {
+        let disk = disk(1);
+        save(&disk, b"head", &vec![7; bytes as usize]).unwrap();
+        disk.syncs()
+    };
+    assert_eq!(syncs_for(2 * steady::SYNC_BYTES), syncs_for(1) + 2);
+}
+
+#[test]
 fn every_changed_bit_is_detected() {
     let disk = disk(1);
     let bytes = save(&disk, b"head", b"some text").unwrap();

@@ -10,7 +10,6 @@ use kontiki_backups::time;
 use kontiki_cli::Failure;
 use kontiki_cli::output::print_text;
 use kontiki_cli::progress::Progress;
-use kontiki_cli::steady::Steady;
 use kontiki_etcd_recovery::lineages::{Lineage, lineages};
 use kontiki_etcd_recovery::plan::{Chain, Target, plan, ranges};
 use kontiki_etcd_recovery::replay::Changes;
@@ -20,6 +19,7 @@ use kontiki_etcd_recovery::{BackupError, save};
 use kontiki_kv::Reader;
 use kontiki_store::{SnapshotError, SnapshotFile, restore_and_replay};
 use kontiki_world::data_dir::directory_of;
+use kontiki_world::steady::Steady;
 
 use super::location::Location;
 use super::restore_all::{TenantFlags, Tenants};

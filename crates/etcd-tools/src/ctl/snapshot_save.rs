@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 use kontiki_cli::Failure;
 use kontiki_cli::file_kinds::{is_live_data, is_ranges_backup, start};
 use kontiki_cli::pipes::open_stream;
-use kontiki_cli::steady::Steady;
 use kontiki_store::{HistoryId, SnapshotHeader};
 use kontiki_world::data_dir::directory_of;
+use kontiki_world::steady::Steady;
 use sha2::{Digest, Sha256};
 
 /// Length of the hash at the end.

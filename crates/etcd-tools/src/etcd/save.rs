@@ -5,10 +5,10 @@ use std::path::Path;
 
 use kontiki_api::{auth, kv as mvccpb, rpc};
 use kontiki_cli::progress::Progress;
-use kontiki_cli::steady::SYNC_BYTES;
 use kontiki_etcd_files::schema::{self, Lease, Meta, Place};
 use kontiki_etcd_files::{DatabaseWriter, Error as FileError};
 use kontiki_kv::{Accounts, Alarm, KeyValue, Permission, PermissionKind, Reader, Written};
+use kontiki_world::steady::SYNC_BYTES;
 use prost::Message;
 
 use super::Error;

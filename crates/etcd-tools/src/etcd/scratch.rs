@@ -1,12 +1,12 @@
-//! A temporary file as the place for a state. Like a [steady](kontiki_cli::steady) writer, it syncs every few megabytes.
+//! A temporary file as the place for a state. Like a [steady](kontiki_world::steady) writer, it syncs every few megabytes.
 
 use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use kontiki_cli::steady::SYNC_BYTES;
 use kontiki_world::freeing::SharedFile;
+use kontiki_world::steady::SYNC_BYTES;
 
 /// The storage of a state that only this process uses.
 #[derive(Debug)]

@@ -1,7 +1,6 @@
 //! Stores the keys of the source in an unnamed temporary file, because there may be more than fit into memory. They are
 //! read in the order of keys, but must be written in the order of their revisions.
 
-use std::fs::File;
 use std::io::{BufReader, BufWriter, Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::FileExt;
 
@@ -9,6 +8,8 @@ use kontiki_api::kv::KeyValue;
 use kontiki_cli::Failure;
 use kontiki_cli::progress::Progress;
 use kontiki_etcd_client::Context;
+use kontiki_world::freeing::SharedFile;
+use kontiki_world::steady::Steady;
 use prost::Message;
 
 use super::pages::Pages;
@@ -26,7 +27,7 @@ struct KeyPosition {
 
 /// All keys of the source at one revision.
 pub struct Spool {
-    file: File,
+    file: SharedFile,
     /// Sorted by key.
     places: Vec<KeyPosition>,
     /// The revision at which the keys were read.
@@ -38,8 +39,8 @@ pub struct Spool {
 impl Spool {
     /// Reads all keys at the current revision of the source.
     pub async fn fill(source: &Context) -> Result<Spool, Failure> {
-        let file = tempfile::tempfile().map_err(failed)?;
-        let mut out = BufWriter::new(&file);
+        let file = SharedFile::new(tempfile::tempfile().map_err(failed)?);
+        let mut out = BufWriter::with_capacity(1 << 20, Steady(&file));
         let mut pages = Pages::new(source, 0);
         let (mut places, mut offset, mut bytes) = (Vec::new(), 0, 0);
         let progress = Progress::of_steps("keys read");
@@ -66,7 +67,7 @@ impl Spool {
 
     /// Passes every key to `settle`, in order. If that returns true, the key does not have to be written.
     pub fn settle(&mut self, mut settle: impl FnMut(&KeyValue) -> bool) -> Result<(), Failure> {
-        let mut file = &self.file;
+        let mut file = &*self.file;
         file.seek(SeekFrom::Start(0)).map_err(failed)?;
         let mut input = BufReader::with_capacity(1 << 20, file);
         for place in &mut self.places {
@@ -135,7 +136,7 @@ mod tests {
             places.push(KeyPosition { mod_revision: *mod_revision, offset, length, settled: false });
             offset += u64::from(length);
         }
-        Spool { file, places, revision: 9, bytes: 0 }
+        Spool { file: SharedFile::new(file), places, revision: 9, bytes: 0 }
     }
 
     #[test]

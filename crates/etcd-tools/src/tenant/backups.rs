@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use kontiki_cli::Failure;
 use kontiki_cli::spool::SpoolFile;
-use kontiki_cli::steady::Steady;
 use kontiki_etcd_recovery::replay::Changes;
 use kontiki_etcd_recovery::repository::{Backup, Repository, SNAPSHOT};
 use kontiki_etcd_recovery::save;
@@ -15,6 +14,7 @@ use kontiki_etcd_recovery::tenants::revisions::highest_revision;
 use kontiki_etcd_recovery::tenants::{ChoiceError, Owner, TenantBackups};
 use kontiki_store::tenants::RestoredSettings;
 use kontiki_store::{SnapshotFile, SnapshotStream};
+use kontiki_world::steady::Steady;
 use kontiki_world::{Disk, RealDisk};
 use serde_json::Value;
 use tokio::runtime::Runtime;

@@ -336,9 +336,6 @@ fn endpoints(host: &Host, record: &Record, members: &[Member]) -> Value {
     })
 }
 
-/// The kernel would otherwise flush gigabytes at once, and the log would wait for them.
-const UPLOAD_SYNC_BYTES: usize = 8 << 20;
-
 /// The file of a snapshot that is being restored. Dropping this removes it.
 struct Upload(PathBuf);
 
@@ -348,16 +345,10 @@ impl Upload {
         use std::io::Write;
         let (path, (sender, mut pieces)) = (self.0.clone(), mpsc::channel::<bytes::Bytes>(16));
         let failed = |error| Status::resource_exhausted(format!("cannot write {}: {error}", self.0.display()));
-        let mut file = std::fs::File::create_new(path).map_err(failed)?;
+        let file = std::fs::File::create_new(path).map_err(failed)?;
         let writer = tokio::task::spawn_blocking(move || {
-            let mut unsynced = 0;
             while let Some(piece) = pieces.blocking_recv() {
-                file.write_all(&piece)?;
-                unsynced += piece.len();
-                if unsynced >= UPLOAD_SYNC_BYTES {
-                    file.sync_data()?;
-                    unsynced = 0;
-                }
+                kontiki_world::steady::Steady(&file).write_all(&piece)?;
             }
             Ok(())
         });

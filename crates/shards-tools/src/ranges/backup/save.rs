@@ -11,11 +11,11 @@ use kontiki_cli::Failure;
 use kontiki_cli::file_kinds::{is_live_data, is_snapshot};
 use kontiki_cli::pipes::open_stream;
 use kontiki_cli::progress::Progress;
-use kontiki_cli::steady::Steady;
 use kontiki_shards::backup::Captured;
 use kontiki_shards::{Placement, Response};
 use kontiki_txn::Timestamp;
 use kontiki_world::data_dir::directory_of;
+use kontiki_world::steady::Steady;
 use tempfile::NamedTempFile;
 use tokio::signal::unix::{SignalKind, signal};
 
