@@ -9,11 +9,11 @@ use std::path::Path;
 
 use flate2::read::MultiGzDecoder;
 use kontiki_world::platform::{self, is_descriptor_path};
+use kontiki_world::steady::Steady;
 
 use crate::Failure;
 use crate::file_kinds::{STORE_COMMANDS, is_store_dir};
 use crate::spool::SpoolFile;
-use kontiki_world::steady::Steady;
 
 mod zstd;
 

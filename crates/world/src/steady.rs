@@ -51,7 +51,7 @@ mod tests {
     use crate::{Disk, OpenMode, SimDisk};
 
     #[test]
-    fn a_file_is_synced_once_for_each_multiple_whatever_the_size_of_the_writes() {
+    fn aligned_and_unaligned_writes_sync_once_for_each_multiple() {
         for part_bytes in [1 << 16, 1_000_003, SYNC_BYTES] {
             let disk = SimDisk::new(1);
             disk.create_dir_all(Path::new("/data")).unwrap();
