@@ -11,6 +11,16 @@ use kontiki_sync::Mutex;
 /// Two followers may be behind, and each must gain on the leader.
 const GROWTH_FACTOR: u64 = 4;
 const SECOND: Duration = Duration::from_secs(1);
+/// For how long an unused allowance accumulates.
+const BURST: Duration = Duration::from_millis(20);
+
+/// The size of a message with entries from the disk, at this many bytes per second. Zero means no limit.
+///
+/// New writes wait while the leader reads and encrypts one, so it is small. But the 64 messages that may be in flight must last for a
+/// long round trip, and the log prefetches only after long reads.
+pub(crate) fn message_bytes(rate: u64) -> u64 {
+    if rate == 0 { u64::MAX } else { (rate / 256).max(128 << 10) }
+}
 
 /// The pace of an engine. A worker's copy shares the allowance.
 #[derive(Clone, Debug, Default)]
@@ -52,18 +62,18 @@ pub(crate) struct Allowance {
 }
 
 impl Allowance {
-    /// Adds bytes for the time that has passed. Never more than for a fiftieth of a second, so that the transfer is
-    /// even.
-    pub fn refill(&mut self, now: Duration, bytes_per_second: u64) {
+    /// Adds bytes for the time that has passed. They accumulate only briefly, so that the transfer is even, but for at least
+    /// one `tick`, because a sender may not look more often.
+    pub fn refill(&mut self, now: Duration, bytes_per_second: u64, tick: Duration) {
         let rate = i64::try_from(bytes_per_second).unwrap_or(i64::MAX);
         if rate == 0 {
             self.bytes = i64::MAX; // no limit
             return;
         }
-        let micros = i64::try_from(now.saturating_sub(self.filled).as_micros()).unwrap_or(i64::MAX);
-        let gained = rate.saturating_mul(micros.min(1_000_000)) / 1_000_000;
+        let bytes_in = |time: Duration| rate.saturating_mul(time.min(SECOND).as_micros() as i64) / 1_000_000;
+        let gained = bytes_in(now.saturating_sub(self.filled));
         if gained > 0 {
-            self.bytes = self.bytes.saturating_add(gained).min((rate / 50).max(1));
+            self.bytes = self.bytes.saturating_add(gained).min(bytes_in(BURST.max(tick)).max(1));
             self.filled = now;
         }
     }
@@ -92,5 +102,20 @@ mod tests {
         assert_eq!((pacing.rate(1_000, 0.25), pacing.rate(0, 0.25)), (2_000, 0));
         pacing.note_write(3 * SECOND, 1);
         assert_eq!(pacing.rate(1_000, 0.25), 250);
+    }
+
+    #[test]
+    fn a_sender_that_looks_once_per_tick_reaches_the_rate() {
+        for tick in [10, 100].map(Duration::from_millis) {
+            let (mut allowance, mut sent) = (Allowance::default(), 0);
+            for ticks in 1..=SECOND.div_duration_f64(tick) as u32 {
+                allowance.refill(ticks * tick, 1_000, tick);
+                while allowance.is_left() {
+                    allowance.spend(1);
+                    sent += 1;
+                }
+            }
+            assert_eq!(sent, 1_000, "{tick:?}");
+        }
     }
 }

@@ -36,8 +36,8 @@ pub struct Settings {
     /// receiver.
     pub snapshot_window: u64,
     /// Limit for the bytes of snapshots that a group sends per second to all receivers together, so that network and
-    /// disk remain usable. Zero means no limit. Entries that must be read from the disk for a follower have half the limit,
-    /// unless the log grows quickly. Both rates fall while the log's writes are slow.
+    /// disk remain usable. Zero means no limit. Entries that must be read from the disk for a follower have a quarter
+    /// of the limit, unless the log grows quickly. Both rates fall while the log's writes are slow.
     pub snapshot_bytes_per_second: u64,
     /// A snapshot transfer without progress for this long is given up.
     pub snapshot_timeout: Duration,

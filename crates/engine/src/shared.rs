@@ -117,9 +117,10 @@ impl TurnContext {
         self.pacing.rate(usual, self.log.background_share()).min(usual)
     }
 
-    /// The same for entries from the disk. They get half of the rate, because their receiver logs, applies and saves them.
+    /// The same for entries from the disk. They get a quarter of the rate, because their receiver logs, applies and
+    /// saves them.
     pub fn old_entries_rate(&self) -> u64 {
-        self.pacing.rate(self.settings.snapshot_bytes_per_second.div_ceil(2), self.log.background_share())
+        self.pacing.rate(self.settings.snapshot_bytes_per_second.div_ceil(4), self.log.background_share())
     }
 
     /// Finds out whether a process knows bound proposals, unless that is known or under way.

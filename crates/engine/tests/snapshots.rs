@@ -162,7 +162,7 @@ fn a_process_sends_a_limited_number_of_snapshots_at_a_time() {
 
 #[test]
 fn entries_from_the_disk_are_paced() {
-    let took = [0, 20_000].map(|snapshot_bytes_per_second| {
+    let took = [0, 40_000].map(|snapshot_bytes_per_second| {
         let mut settings = Settings { snapshot_bytes_per_second, ..Settings::default() };
         settings.raft.append_bytes_max = 1_000;
         let mut cluster = Cluster::new(1, 3, 1, settings);
@@ -180,4 +180,28 @@ fn entries_from_the_disk_are_paced() {
         took
     });
     assert!(took[0] < Duration::from_secs(1) && took[1] > Duration::from_secs(2), "{took:?}");
+}
+
+#[test]
+fn entries_from_the_disk_are_sent_in_small_messages() {
+    let mut cluster = Cluster::new(1, 3, 1, Settings::default());
+    cluster.segment_bytes = 8 << 20;
+    for id in cluster.ids() {
+        cluster.crash(id);
+        cluster.start(id);
+    }
+    cluster.run(Duration::from_secs(3));
+    let leader = cluster.leader(GROUP).unwrap();
+    let away = cluster.ids().into_iter().find(|id| *id != leader).unwrap();
+    cluster.crash(away);
+    for _ in 0..200 {
+        cluster.propose_filled(leader, GROUP, 30_000);
+        cluster.run(Duration::from_millis(20));
+    }
+    let before = cluster.large_messages;
+    cluster.start(away);
+    catch_up(&mut cluster, away);
+    assert_eq!(cluster.snapshots_sent, 0);
+    // The probe is not paced.
+    assert!(cluster.large_messages - before <= 1, "{} large messages", cluster.large_messages - before);
 }

@@ -112,7 +112,7 @@ impl Outgoing {
         settings: &Settings,
         transfers: usize,
     ) -> Result<Vec<Frame>, EngineError> {
-        self.allowance.refill(now, settings.snapshot_bytes_per_second.div_ceil(transfers.max(1) as u64));
+        self.allowance.refill(now, settings.snapshot_bytes_per_second.div_ceil(transfers.max(1) as u64), settings.tick);
         let mut frames = Vec::new();
         while !self.broken
             && self.next - self.acknowledged < settings.snapshot_window

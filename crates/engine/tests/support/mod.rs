@@ -83,6 +83,8 @@ pub struct Cluster {
     sleep: Option<Duration>,
     /// Frames that were sent, and those of them that belong to a group.
     pub frames: (u64, u64),
+    /// Raft messages with more than 128 KiB of entries.
+    pub large_messages: u64,
 }
 
 /// Collects the work of a turn, with random delays.
@@ -99,6 +101,7 @@ struct SimOutbox<'a> {
     /// Groups whose core sent messages in this turn.
     spoke: BTreeSet<GroupId>,
     frames: (u64, u64),
+    large_messages: u64,
 }
 
 impl SimOutbox<'_> {
@@ -118,7 +121,10 @@ impl Outbox<Ledger> for SimOutbox<'_> {
                 Frame::Repaired { payloads, .. } => {
                     self.repair_bytes += payloads.iter().map(|payload| payload.len() as u64).sum::<u64>();
                 }
-                Frame::Raft { group, .. } => drop(self.spoke.insert(*group)),
+                Frame::Raft { group, payloads, .. } => {
+                    self.spoke.insert(*group);
+                    self.large_messages += u64::from(payloads.iter().map(Bytes::len).sum::<usize>() > 128 << 10);
+                }
                 _ => {}
             }
             let mut bytes = BytesMut::new();
@@ -183,6 +189,7 @@ impl Cluster {
             losses: BTreeMap::new(),
             sleep: None,
             frames: (0, 0),
+            large_messages: 0,
         };
         for id in (1..=size).map(NodeId) {
             let disk = SimDisk::new(seed ^ id.0 << 32);
@@ -508,6 +515,7 @@ impl Cluster {
                 repair_bytes: 0,
                 spoke,
                 frames: (0, 0),
+                large_messages: 0,
             };
             let mending: Vec<GroupId> = self.groups.iter().copied().filter(|group| engine.is_mending(*group)).collect();
             member.more = engine.turn(self.now, std::mem::take(&mut member.inbox), &mut outbox).unwrap();
@@ -519,6 +527,7 @@ impl Cluster {
             self.snapshots_sent += outbox.snapshots;
             self.frames = (self.frames.0 + outbox.frames.0, self.frames.1 + outbox.frames.1);
             self.repair_bytes += outbox.repair_bytes;
+            self.large_messages += outbox.large_messages;
             out.append(&mut outbox.out);
         }
         for (at, what) in out {

@@ -113,7 +113,7 @@ impl Log {
         let file = segment.files.log.as_ref().expect("what a lost file held is in a gap");
         let unreadable = read_lenient(file.as_ref(), &segment.path, &mut buffer, start);
         // Whoever reads this much is catching up. The caller waits for each read, so the next ones should find their data cached.
-        if buffer.len() as u64 >= SPAN_BYTES / 2 && end < segment.used {
+        if buffer.len() as u64 >= LONG_READ_BYTES && end < segment.used {
             file.read_ahead(end, PREFETCH_BYTES.max(buffer.len() as u64).min(segment.used - end));
         }
         let buffer = Bytes::from(buffer);
@@ -348,5 +348,6 @@ impl Fitting {
 const WASTE_MAX: usize = 2;
 /// Batches within this distance are read together.
 const SPAN_BYTES: u64 = 256 << 10;
+const LONG_READ_BYTES: u64 = 64 << 10;
 /// So much is prefetched after a long read.
 const PREFETCH_BYTES: u64 = 2 << 20;

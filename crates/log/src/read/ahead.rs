@@ -62,7 +62,8 @@ impl ReadAhead {
         let mut kept = self.0.lock();
         kept.retain(|other| !other.is_of(rest.group, rest.extent));
         kept.push_front(rest);
-        while kept.iter().map(|rest| rest.bytes).sum::<usize>() > BYTES_MAX {
+        // Without the newest, a batch above the limit would be read again for each message.
+        while kept.len() > 1 && kept.iter().map(|rest| rest.bytes).sum::<usize>() > BYTES_MAX {
             kept.pop_back();
         }
     }
@@ -73,5 +74,5 @@ impl ReadAhead {
     }
 }
 
-/// Limit for all groups together.
+/// Limit for all groups together, unless a single batch is larger.
 const BYTES_MAX: usize = 16 << 20;

@@ -105,6 +105,9 @@ fn entries_for_later_have_a_limit() {
     ahead.keep(rest(G1, extent(3, 1, 2), 1));
     let kept = [1, 2, 3].map(|sequence| take(&ahead, G1, extent(sequence, 1, 2), 1, 0).is_some());
     assert_eq!(kept, [false, true, true], "the oldest ones go");
+    ahead.keep(rest(G1, extent(4, 1, 2), 17 << 20));
+    let kept = [3, 4].map(|sequence| take(&ahead, G1, extent(sequence, 1, 2), 1, 0).is_some());
+    assert_eq!(kept, [false, true], "the newest stays, however large it is");
 }
 
 /// All requests for a log of twelve entries, wherever they are: on disk, in memory, or both.
@@ -211,4 +214,19 @@ fn in_a_batch_of_many_groups_each_but_the_first_reads_only_its_own_payloads() {
     assert_eq!(all(&log, G1), [entries(1, 1, 1, SIZE), entries(2, 2, 1, 10), entries(3, 3, 2, 10)].concat());
     let lost = log.entries(GroupId(70), Index(1), Index(1), u64::MAX).unwrap_err();
     assert!(matches!(lost, LogError::Lost { damage: Damage::Unreadable(_), .. }), "{lost}");
+}
+
+#[test]
+fn a_follower_that_reads_in_small_messages_is_prefetched_for() {
+    let (disk, mut log) = fresh(Options::default());
+    for first in (1..=100).step_by(2) {
+        log.save(append(G1, entries(first, first + 1, 1, 6_000)));
+        flush(&mut log);
+    }
+    let (log, _) = open(&disk, Options { cache_bytes: 0, ..Options::default() }).unwrap();
+    let before = disk.bytes_read_ahead();
+    log.entries(G1, Index(1), Index(2), u64::MAX).unwrap();
+    assert_eq!(disk.bytes_read_ahead(), before);
+    log.entries(G1, Index(3), Index(18), u64::MAX).unwrap();
+    assert!(disk.bytes_read_ahead() > before);
 }
