@@ -128,7 +128,7 @@ standby:
   # Additional flags for `kontiki standby follow`, without the leading dashes, such as `compare-interval: 1h`.
   flags: {}
   # The size limit of the emptyDir volume into which the follower downloads snapshots. It must hold the source's
-  # database, or twice that if the source is a Kontiki. Kubernetes evicts a pod that exceeds the limit.
+  # database. Kubernetes evicts a pod that exceeds the limit.
   spoolSize: 8Gi
   # The follower shares image, nodeSelector, tolerations, priorityClassName, podAnnotations, podLabels and
   # podSecurityContext with the members, but has its own resources.

@@ -117,7 +117,7 @@ pub use options::{
     Upkeep,
 };
 pub use slow::SlowApplies;
-pub use snapshot_file::{Adoption, adopt, check_restore_directories, restore_state};
+pub use snapshot_file::{Adoption, adopt, check_restore_directories, read_arriving_snapshot, restore_state};
 pub use snapshot_file::{RecordedChange, restore_and_replay, restore_in_place};
 pub use snapshot_file::{RecordedRevision, RecordedRevisions, VerifiedSnapshot, restore_with_changes, verify_snapshot};
 pub use snapshot_file::{

@@ -1,26 +1,31 @@
 //! Receives a snapshot of etcd or Kontiki into a temporary file, and reads its history in bounded memory.
 
+use std::io::{self, BufReader, Read};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::{Buf as _, Bytes};
 use kontiki_api::rpc::SnapshotResponse;
 use kontiki_cli::spool::SpoolFile;
-use kontiki_etcd_files::Database;
 use kontiki_etcd_files::schema::{self, Meta, Place};
+use kontiki_etcd_files::{Database, Error as FileError};
 use kontiki_etcd_recovery::standby::{CallError, Snapshot, SnapshotContents};
 use kontiki_kv::{KeyValue, Kv, Written};
+use kontiki_world::data_dir::SNAPSHOT_MAGIC;
+use kontiki_world::steady::Steady;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 use tonic::Streaming;
 
 use super::link::broken_stream;
-use crate::download::append;
 use crate::etcd::{Error, load, spool_file};
-use crate::unpack::unpack;
+use crate::unpack::unpack_arriving;
 
 /// A snapshot is given up if no part of it arrives for this long.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
+/// How many parts may wait for the thread that stores them.
+const WAITING_BLOBS: usize = 32;
 /// The size of the portions in which the history is handed over.
 const PORTION_BYTES: usize = 1 << 20;
 
@@ -43,48 +48,76 @@ pub struct SpooledSnapshot {
 }
 
 fn unusable(error: impl std::fmt::Display) -> CallError {
-    CallError::Rejected(format!("cannot read the temporary copy of the snapshot in TMPDIR: {error}"))
+    CallError::Rejected(format!("cannot copy the snapshot to TMPDIR and read it: {error}"))
 }
 
 pub async fn receive(mut parts: Streaming<SnapshotResponse>) -> Result<SpooledSnapshot, CallError> {
-    let dir = std::env::temp_dir();
-    let spool = spool_file(&dir).map_err(unusable)?;
+    let (blobs, waiting) = mpsc::channel(WAITING_BLOBS);
+    // Unlike the runtime's blocking tasks, a thread does not delay the exit of the command.
+    let (sender, opened) = oneshot::channel();
+    std::thread::spawn(move || drop(sender.send(open(Blobs { waiting, current: Bytes::new() }))));
     loop {
         let part = timeout(SILENCE_MAX, parts.message()).await;
         let part = part.map_err(|_| CallError::Unavailable("the transfer of its snapshot has stalled".to_owned()))?;
-        match part.map_err(|status| broken_stream("the transfer of its snapshot", Some(status)))? {
-            Some(part) => append(spool.file(), &part.blob, &dir).map_err(unusable)?,
-            None => break,
+        let part = part.map_err(|status| broken_stream("the transfer of its snapshot", Some(status)))?;
+        let Some(part) = part else { break };
+        if blobs.send(part.blob).await.is_err() {
+            break; // the thread has failed, and says why
         }
     }
-    // Unlike the runtime's blocking tasks, a thread does not delay the exit of the command.
-    let (sender, opened) = oneshot::channel();
-    std::thread::spawn(move || drop(sender.send(open(spool, &dir))));
+    drop(blobs);
     opened.await.map_err(unusable)?.map_err(unusable)
 }
 
-fn open(spool: SpoolFile, dir: &Path) -> Result<SpooledSnapshot, Error> {
-    let path = spool.path();
-    let (contents, history) = if Database::is_one(path) {
-        let database = Database::open_snapshot(path, true)?;
-        if !database.has_digest() {
-            return Err(database.damaged("it ends before its integrity hash").into());
+/// The bytes of a transfer. One that breaks off looks like a truncated snapshot.
+struct Blobs {
+    waiting: mpsc::Receiver<Bytes>,
+    current: Bytes,
+}
+
+impl Read for Blobs {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while self.current.is_empty() {
+            let Some(next) = self.waiting.blocking_recv() else { return Ok(0) };
+            self.current = next;
         }
-        let meta = Meta::read(&database)?;
-        let leases = load::leases(&database)?;
-        let accounts = load::accounts(&database)?;
-        let contents =
-            SnapshotContents { revision: meta.compacted.max(1), compacted: meta.compacted, leases, accounts };
-        (contents, History { versions: Versions::Etcd(database, meta), _spool: Some(spool) })
-    } else {
-        let (state, _) = unpack(path, dir)?;
-        let reader = state.reader();
-        let leases = reader.leases()?;
-        let accounts = reader.accounts();
-        let contents =
-            SnapshotContents { revision: reader.revision(), compacted: reader.compacted(), leases, accounts };
-        (contents, History { versions: Versions::Kontiki(state), _spool: None })
-    };
+        (&mut self.current).reader().read(buffer)
+    }
+}
+
+fn open(mut blobs: Blobs) -> Result<SpooledSnapshot, Error> {
+    let dir = std::env::temp_dir();
+    let mut magic = Vec::new();
+    let read = blobs.by_ref().take(SNAPSHOT_MAGIC.len() as u64).read_to_end(&mut magic);
+    read.map_err(FileError::io("receive a snapshot into", &dir))?;
+    let mut whole = Read::chain(magic.as_slice(), blobs);
+    if magic == SNAPSHOT_MAGIC { open_kontiki(&mut whole, &dir) } else { open_etcd(whole, &dir) }
+}
+
+/// Unpacking during the transfer needs only one file, and the source's throttling of the transfer slows it down too.
+fn open_kontiki(source: &mut dyn Read, dir: &Path) -> Result<SpooledSnapshot, Error> {
+    let state = unpack_arriving(source, Path::new("the source's snapshot"), dir)?;
+    let reader = state.reader();
+    let leases = reader.leases()?;
+    let accounts = reader.accounts();
+    let contents = SnapshotContents { revision: reader.revision(), compacted: reader.compacted(), leases, accounts };
+    let history = History { versions: Versions::Kontiki(state), _spool: None };
+    Ok(SpooledSnapshot { contents, history: Arc::new(history), portions: None })
+}
+
+fn open_etcd(source: impl Read, dir: &Path) -> Result<SpooledSnapshot, Error> {
+    let spool = spool_file(dir)?;
+    let copied = io::copy(&mut BufReader::with_capacity(PORTION_BYTES, source), &mut Steady(spool.file()));
+    copied.map_err(FileError::io("write a temporary file in", dir))?;
+    let database = Database::open_snapshot(spool.path(), true)?;
+    if !database.has_digest() {
+        return Err(database.damaged("it ends before its integrity hash").into());
+    }
+    let meta = Meta::read(&database)?;
+    let leases = load::leases(&database)?;
+    let accounts = load::accounts(&database)?;
+    let contents = SnapshotContents { revision: meta.compacted.max(1), compacted: meta.compacted, leases, accounts };
+    let history = History { versions: Versions::Etcd(database, meta), _spool: Some(spool) };
     Ok(SpooledSnapshot { contents, history: Arc::new(history), portions: None })
 }
 

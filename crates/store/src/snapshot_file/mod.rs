@@ -5,6 +5,7 @@
 //! directory from them, and [`offline_snapshot`] takes a snapshot of a stopped member.
 
 mod adopt;
+mod arriving;
 mod error;
 mod file;
 mod header;
@@ -20,6 +21,7 @@ mod tests;
 mod verify;
 
 pub use adopt::{Adoption, adopt};
+pub use arriving::read_arriving_snapshot;
 pub use error::SnapshotError;
 pub use file::{SnapshotFile, SnapshotSummary};
 pub use header::{SnapshotHeader, SnapshotOrigin};

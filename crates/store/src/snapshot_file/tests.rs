@@ -108,6 +108,36 @@ fn what_was_saved_is_read_back() {
 }
 
 #[test]
+fn an_arriving_snapshot_has_the_pieces_of_its_file_and_fails_unless_it_is_intact() {
+    let arriving = |mut bytes: &[u8]| {
+        let mut pieces = Vec::new();
+        let mut keep = |offset, piece| {
+            pieces.push((offset, piece));
+            Ok(())
+        };
+        read_arriving_snapshot(&mut bytes, Path::new("sent"), &mut keep).map(|header| (header, pieces))
+    };
+    let whole = file_of(&blobs(3, 5));
+    let (header, mut pieces) = arriving(&whole).unwrap();
+    assert_eq!(header, HEADER);
+    let file = SnapshotFile::in_memory(whole.clone().into(), Path::new("kept")).unwrap();
+    let mut compare = |offset, piece| {
+        assert_eq!(pieces.remove(0), (offset, piece));
+        Ok(())
+    };
+    file.pieces(&mut compare).unwrap();
+    assert!(pieces.is_empty());
+
+    for at in 0..whole.len() {
+        assert!(matches!(arriving(&whole[..at]), Err(SnapshotError::Length { .. })), "cut at {at}");
+        let mut damaged = whole.clone();
+        damaged[at] ^= 1 << (at % 8);
+        assert!(arriving(&damaged).is_err(), "byte {at}");
+    }
+    assert!(matches!(arriving(&[&whole[..], &[0]].concat()), Err(SnapshotError::Length { .. })));
+}
+
+#[test]
 fn any_byte_that_is_not_what_was_saved_is_noticed() {
     let folder = Folder::new();
     let whole = file_of(&blobs(3, 5));
