@@ -107,7 +107,8 @@ mod tests {
     #[test]
     fn a_sender_that_looks_once_per_tick_reaches_the_rate() {
         for tick in [10, 100].map(Duration::from_millis) {
-            let (mut allowance, mut sent) = (Allowance::default(), 0);
+            let mut allowance = Allowance::default();
+            let mut sent = 0;
             for ticks in 1..=SECOND.div_duration_f64(tick) as u32 {
                 allowance.refill(ticks * tick, 1_000, tick);
                 while allowance.is_left() {
