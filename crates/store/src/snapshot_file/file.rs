@@ -11,6 +11,7 @@ use kontiki_world::freeing::SharedFile;
 use sha2::{Digest, Sha256};
 
 use super::error::{HeaderProblem, SnapshotError};
+use super::framing::{Framing, hexadecimal};
 use super::header::{HEADER_BYTES, SnapshotHeader};
 use super::{DIGEST_BYTES, SECTOR};
 
@@ -18,8 +19,6 @@ use super::{DIGEST_BYTES, SECTOR};
 const READ_BYTES: usize = 1 << 20;
 /// Bytes that are read ahead of the pieces.
 const BUFFER_BYTES: usize = 64 << 10;
-/// The longest piece. It can contain one row from a request of at most 1 GiB.
-const PIECE_BYTES_MAX: u32 = 0x7fff_ffff;
 
 /// A complete snapshot file.
 #[derive(Debug)]
@@ -166,28 +165,9 @@ impl SnapshotFile {
     /// # Errors
     /// If the file cannot be read or its parts are inconsistent, and errors of `each`.
     pub fn pieces(&self, each: &mut dyn FnMut(u64, Bytes) -> Result<(), SnapshotError>) -> Result<(), SnapshotError> {
-        let io = |source| SnapshotError::Io { action: "read", path: self.path.clone(), source };
-        let end = self.bytes - DIGEST_BYTES as u64;
-        let mut at = HEADER_BYTES as u64;
-        let mut reader = BufReader::with_capacity(BUFFER_BYTES, Reading { content: &self.file, offset: at });
-        loop {
-            let mut length = [0; 4];
-            if at + 4 > end {
-                return Err(self.damaged(at, "the end-of-snapshot marker is missing"));
-            }
-            reader.read_exact(&mut length).map_err(io)?;
-            let length = u32::from_be_bytes(length);
-            if length == 0 {
-                return Ok(());
-            }
-            if length > PIECE_BYTES_MAX || at + 4 + u64::from(length) > end {
-                return Err(self.damaged(at, "a chunk extends past the end of the file"));
-            }
-            let mut piece = vec![0; length as usize];
-            reader.read_exact(&mut piece).map_err(io)?;
-            each(at, Bytes::from(piece))?;
-            at += 4 + u64::from(length);
-        }
+        let unbuffered = Reading { content: &self.file, offset: HEADER_BYTES as u64 };
+        let mut source = BufReader::with_capacity(BUFFER_BYTES, unbuffered);
+        Framing::after_header(&mut source, &self.path, self.bytes - DIGEST_BYTES as u64).pieces(each)
     }
 
     /// Reads all pieces and checks that they fit together and to the header. `progress` receives numbers of bytes.
@@ -260,8 +240,4 @@ fn digests(file: &Content, bytes: u64, progress: &mut dyn FnMut(u64)) -> io::Res
     let mut expected = [0; DIGEST_BYTES];
     file.read_exact_at(&mut expected, end)?;
     Ok([expected, digest.finalize().into()])
-}
-
-pub(super) fn hexadecimal(bytes: [u8; DIGEST_BYTES]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

@@ -5,9 +5,9 @@
 //! directory from them, and [`offline_snapshot`] takes a snapshot of a stopped member.
 
 mod adopt;
-mod arriving;
 mod error;
 mod file;
+mod framing;
 mod header;
 mod offline;
 mod replay;
@@ -21,7 +21,6 @@ mod tests;
 mod verify;
 
 pub use adopt::{Adoption, adopt};
-pub use arriving::read_arriving_snapshot;
 pub use error::SnapshotError;
 pub use file::{SnapshotFile, SnapshotSummary};
 pub use header::{SnapshotHeader, SnapshotOrigin};
@@ -35,7 +34,7 @@ pub use revisions::{RecordedRevisions, restore_with_changes};
 pub(crate) use stream::Hold;
 pub use stream::{SnapshotBlob, SnapshotStream};
 pub use target::check_restore_directories;
-pub use verify::{VerifiedSnapshot, verify_snapshot};
+pub use verify::{VerifiedSnapshot, read_arriving_snapshot, verify_snapshot};
 
 /// Length of the digest at the end.
 const DIGEST_BYTES: usize = 32;

@@ -135,6 +135,8 @@ fn an_arriving_snapshot_has_the_pieces_of_its_file_and_fails_unless_it_is_intact
         assert!(arriving(&damaged).is_err(), "byte {at}");
     }
     assert!(matches!(arriving(&[&whole[..], &[0]].concat()), Err(SnapshotError::Length { .. })));
+    let impossible_length = [&whole[..HEADER_BYTES], &u32::MAX.to_be_bytes()].concat();
+    assert!(matches!(arriving(&impossible_length), Err(SnapshotError::Content { .. })));
 }
 
 #[test]

@@ -1,14 +1,14 @@
 //! Checks a snapshot that can only be read from its beginning to its end, such as one on another machine.
 
-use std::io::{self, Read};
+use std::io::Read;
 use std::path::Path;
 
 use bytes::Bytes;
 use kontiki_kv::SnapshotTally;
-use sha2::{Digest, Sha256};
 
 use super::error::SnapshotError;
-use super::header::{HEADER_BYTES, SnapshotHeader};
+use super::framing::Framing;
+use super::header::SnapshotHeader;
 use super::{DIGEST_BYTES, SECTOR};
 
 /// A snapshot whose digest and content are right.
@@ -45,64 +45,36 @@ pub fn verify_snapshot(from: &mut dyn Read, bytes: u64, path: &Path) -> Result<V
     if bytes % SECTOR as u64 != DIGEST_BYTES as u64 || bytes < SECTOR as u64 {
         return Err(SnapshotError::Length { path: path.to_owned(), bytes });
     }
-    let mut reading = Reading { from, path, digest: Sha256::new(), at: 0, end: bytes - DIGEST_BYTES as u64 };
-    let mut first = [0; HEADER_BYTES];
-    reading.fill(&mut first)?;
-    let header = SnapshotHeader::decode(&first);
-    let header = header.map_err(|problem| SnapshotError::Header { path: path.to_owned(), problem })?;
+    let mut framing = Framing::at_start(from, path, Some(bytes - DIGEST_BYTES as u64));
+    let header = framing.header()?;
     let mut tally = SnapshotTally::default();
-    while let Some(piece) = reading.piece()? {
-        tally.take(&piece).map_err(|error| damaged(reading.at, error.to_string()))?;
-    }
+    framing.pieces(&mut |offset, piece| tally.take(&piece).map_err(|error| damaged(offset, error.to_string())))?;
     let keys = tally.keys();
     let omits_tenants = crate::bootstrap::has_tenants(tally.opaque());
-    let tally = tally.finish().map_err(|error| damaged(reading.at, error.to_string()))?;
+    let tally = tally.finish().map_err(|error| damaged(framing.offset(), error.to_string()))?;
     if (tally.index, tally.term, tally.revision) != (header.index, header.term, header.revision) {
         return Err(damaged(0, "the header does not match the snapshot's contents".to_owned()));
     }
-    let padding = reading.end - reading.at;
-    if padding >= SECTOR as u64 {
-        return Err(damaged(reading.at, "unexpected data after the last chunk".to_owned()));
-    }
-    reading.fill(&mut [0; SECTOR][..padding as usize])?;
-    let found: [u8; DIGEST_BYTES] = reading.digest.clone().finalize().into();
-    let mut digest = [0; DIGEST_BYTES];
-    reading.fill(&mut digest)?;
-    if found != digest {
-        let [expected, found] = [digest, found].map(super::file::hexadecimal);
-        return Err(SnapshotError::Digest { path: path.to_owned(), expected, found });
-    }
-    Ok(VerifiedSnapshot { header, bytes, digest, keys, omits_tenants })
+    Ok(VerifiedSnapshot { header, bytes, digest: framing.verified_digest()?, keys, omits_tenants })
 }
 
-struct Reading<'r> {
-    from: &'r mut dyn Read,
-    path: &'r Path,
-    digest: Sha256,
-    at: u64,
-    /// Where the digest begins.
-    end: u64,
-}
-
-impl Reading<'_> {
-    fn fill(&mut self, buffer: &mut [u8]) -> Result<(), SnapshotError> {
-        let failed = |source: io::Error| SnapshotError::Io { action: "read", path: self.path.to_owned(), source };
-        self.from.read_exact(buffer).map_err(failed)?;
-        self.digest.update(&*buffer);
-        self.at += buffer.len() as u64;
-        Ok(())
-    }
-
-    fn piece(&mut self) -> Result<Option<Bytes>, SnapshotError> {
-        let mut length = [0; 4];
-        self.fill(&mut length)?;
-        let length = u32::from_be_bytes(length);
-        if self.at + u64::from(length) > self.end {
-            let what = "a chunk extends past the end of the file".to_owned();
-            return Err(SnapshotError::Content { path: self.path.to_owned(), offset: self.at - 4, what });
-        }
-        let mut piece = vec![0; length as usize];
-        self.fill(&mut piece)?;
-        Ok((length > 0).then(|| Bytes::from(piece)))
-    }
+/// Reads a snapshot of unknown length once, and calls `each` with the position and the content of each piece. `name` is for
+/// error messages.
+///
+/// The digest comes last, so nothing that was made from the pieces may be used unless this succeeds.
+///
+/// # Errors
+/// If `source` fails, or is not one complete and intact snapshot, and errors of `each`.
+#[doc(hidden)]
+pub fn read_arriving_snapshot(
+    source: &mut dyn Read,
+    name: &Path,
+    each: &mut dyn FnMut(u64, Bytes) -> Result<(), SnapshotError>,
+) -> Result<SnapshotHeader, SnapshotError> {
+    let mut framing = Framing::at_start(source, name, None);
+    let header = framing.header()?;
+    framing.pieces(each)?;
+    framing.verified_digest()?;
+    framing.expect_end()?;
+    Ok(header)
 }
