@@ -13,13 +13,20 @@ const GROWTH_FACTOR: u64 = 4;
 const SECOND: Duration = Duration::from_secs(1);
 /// For how long an unused allowance accumulates.
 const BURST: Duration = Duration::from_millis(20);
+/// The messages in flight last for a round trip of 250 ms.
+const ROUND_TRIPS_PER_SECOND: u64 = 4;
+/// The log prefetches only after long reads.
+const MESSAGE_BYTES_MIN: u64 = 128 << 10;
 
 /// The size of a message with entries from the disk, at this many bytes per second. Zero means no limit.
 ///
-/// New writes wait while the leader reads and encrypts one, so it is small. But the 64 messages that may be in flight must last for a
-/// long round trip, and the log prefetches only after long reads.
-pub(crate) fn message_bytes(rate: u64) -> u64 {
-    if rate == 0 { u64::MAX } else { (rate / 256).max(128 << 10) }
+/// New writes wait while the leader reads and encrypts one, so it is only as large as a distant follower needs to reach the rate.
+pub(crate) fn message_bytes(rate: u64, inflight_messages_max: usize) -> u64 {
+    if rate == 0 {
+        return u64::MAX;
+    }
+    let bytes_in_flight = rate / ROUND_TRIPS_PER_SECOND;
+    (bytes_in_flight / inflight_messages_max.max(1) as u64).max(MESSAGE_BYTES_MIN)
 }
 
 /// The pace of an engine. A worker's copy shares the allowance.
@@ -102,6 +109,15 @@ mod tests {
         assert_eq!((pacing.rate(1_000, 0.25), pacing.rate(0, 0.25)), (2_000, 0));
         pacing.note_write(3 * SECOND, 1);
         assert_eq!(pacing.rate(1_000, 0.25), 250);
+    }
+
+    #[test]
+    fn messages_are_small_unless_a_distant_follower_would_miss_the_rate() {
+        assert_eq!(message_bytes(1 << 20, 64), 128 << 10);
+        assert_eq!(message_bytes(32 << 20, 64), 128 << 10);
+        assert_eq!(message_bytes(128 << 20, 64), 512 << 10);
+        assert_eq!(message_bytes(32 << 20, 8), 1 << 20);
+        assert_eq!(message_bytes(0, 64), u64::MAX);
     }
 
     #[test]
