@@ -48,7 +48,7 @@ impl Member {
     pub async fn start_with(change: impl FnOnce(&mut ServerOptions)) -> Member {
         let mut planned_members = PlannedMember::reserve(1);
         let peers = PlannedMember::peers(&planned_members);
-        let member = Member::join(planned_members.remove(0), peers, change).await;
+        let member = Member::join(planned_members.remove(0), peers, ELECTION_TIMEOUT, change).await;
         soon(member.store.leadership().wait_for(|now| now.is_leader)).await.unwrap();
         soon(async {
             while member.store.members()[0].name.is_empty() {
@@ -61,11 +61,16 @@ impl Member {
 
     /// Starts some members of a cluster of three.
     pub async fn start_of_three(count: usize) -> Vec<Member> {
+        Member::start_of_three_timed(count, ELECTION_TIMEOUT).await
+    }
+
+    /// The same, with another election timeout.
+    pub async fn start_of_three_timed(count: usize, election_timeout: Duration) -> Vec<Member> {
         let mut planned_members = PlannedMember::reserve(3);
         let peers = PlannedMember::peers(&planned_members);
         let mut members = Vec::new();
         for planned_member in planned_members.drain(..count) {
-            members.push(Member::join(planned_member, peers.clone(), |_| ()).await);
+            members.push(Member::join(planned_member, peers.clone(), election_timeout, |_| ()).await);
         }
         members
     }
@@ -76,7 +81,7 @@ impl Member {
         let peers = PlannedMember::peers(&planned_members);
         let mut members = Vec::new();
         for planned_member in planned_members {
-            members.push(Member::join(planned_member, peers.clone(), &change).await);
+            members.push(Member::join(planned_member, peers.clone(), ELECTION_TIMEOUT, &change).await);
         }
         members
     }
@@ -84,6 +89,7 @@ impl Member {
     async fn join(
         planned_member: PlannedMember,
         peers: Vec<InitialMember>,
+        election_timeout: Duration,
         change: impl FnOnce(&mut ServerOptions),
     ) -> Member {
         let dir = tempfile::tempdir().unwrap();
@@ -103,8 +109,8 @@ impl Member {
             advertise_client_urls: vec![format!("http://{address}")],
             peer_listeners: vec![planned_member.listener.into()],
             peer_connector: None,
-            heartbeat_interval: ELECTION_TIMEOUT / 10,
-            election_timeout: ELECTION_TIMEOUT,
+            heartbeat_interval: election_timeout / 10,
+            election_timeout,
             pre_vote: true,
             quota_bytes: 0,
             trailing_entries: 5000,
@@ -121,7 +127,7 @@ impl Member {
             listeners: vec![clients.into()],
             metrics_listeners: vec![metrics.into()],
             request_bytes_max: REQUEST_BYTES_MAX,
-            election_timeout: ELECTION_TIMEOUT,
+            election_timeout,
             ..ServerOptions::default()
         };
         change(&mut options);

@@ -138,7 +138,8 @@ async fn without_a_leader_only_local_probes_pass() {
 fn nothing_passes_while_the_tenants_are_opening() {
     let runtime = Builder::new_multi_thread().worker_threads(2).max_blocking_threads(1).enable_all().build().unwrap();
     runtime.block_on(async {
-        let members = Member::start_of_three(3).await;
+        // An election would release the hook, because a cluster without a leader has no quorum to protect.
+        let members = Member::start_of_three_timed(3, Duration::from_secs(1)).await;
         let member = &members[0];
         let tenants = member.store.tenants().unwrap();
         until(async || member.get("/readyz").await.status == 200).await;
@@ -146,6 +147,8 @@ fn nothing_passes_while_the_tenants_are_opening() {
         tokio::task::spawn_blocking(move || released.recv());
         until(async || tenants.are_founded() || tenants.found().await.is_ok()).await;
 
+        // This comes first. The hook gives up after 20 s, and the other probes wait for the blocking thread until they time out.
+        until(async || timeout(Duration::from_secs(4), member.get("/prestop")).await.is_err()).await;
         for path in ["/readyz", "/health"] {
             until(async || member.get(path).await.body.contains("still opening its tenants")).await;
         }
@@ -154,9 +157,7 @@ fn nothing_passes_while_the_tenants_are_opening() {
             let status = member.maintenance().status(StatusRequest {}).await;
             status.is_ok_and(|status| status.get_ref().errors.concat().contains("their health is unknown"))
         };
-        // After an election, the hook may let the member go, because the cluster had no leader.
-        let is_held = async || timeout(Duration::from_secs(4), member.get("/prestop")).await.is_err();
-        tokio::join!(until(is_reported), until(is_held));
+        until(is_reported).await;
 
         drop(release);
         until(async || !is_reported().await && member.get("/readyz").await.status == 200).await;
